@@ -6,7 +6,7 @@
 mod harness;
 
 use benches::batch;
-use benches::heap::{Sites, Whose, profile};
+use benches::heap::{AllocationOwner, AllocationSites, profile};
 use harness::{Broker, Want};
 
 #[global_allocator]
@@ -21,9 +21,9 @@ const WANT: Want =
 /// Sites printed of each kind.
 const SITES: usize = 12;
 
-fn print(what: &str, sites: &Sites) {
+fn print(what: &str, sites: &AllocationSites) {
     let per = |n: u64| n as f64 / COUNTED as f64;
-    for whose in [Whose::Ours, Whose::Runtime, Whose::Neither] {
+    for whose in [AllocationOwner::Ours, AllocationOwner::Runtime, AllocationOwner::Neither] {
         let mut of: Vec<_> = sites
             .iter()
             .filter(|((owner, _), _)| *owner == whose)

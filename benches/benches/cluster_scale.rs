@@ -14,7 +14,7 @@ use engine::controller::{
 };
 use engine::metadata::storage::{decode_snapshot, encode_snapshot};
 use engine::metadata::{Image, MetadataRecord, PartitionState};
-use sim::crowd::{Crowd, REAL, Shape};
+use sim::crowd::{ClusterShape, LargeCluster, REAL};
 use stats_alloc::StatsAlloc;
 use uuid::Uuid;
 
@@ -37,7 +37,7 @@ const REST_SECONDS: u32 = 4;
 
 fn main() {
     for topics in TOPICS {
-        let shape = Shape { brokers: BROKERS, cores: CORES, topics, partitions: PARTITIONS };
+        let shape = ClusterShape { brokers: BROKERS, cores: CORES, topics, partitions: PARTITIONS };
         println!(
             "\n{BROKERS} brokers with {CORES} cores, {PARTITIONS} partitions of 3 replicas in {topics} topics\n"
         );
@@ -47,7 +47,7 @@ fn main() {
     }
 }
 
-fn metadata_alone(shape: Shape) {
+fn metadata_alone(shape: ClusterShape) {
     let (before, mut image) = (heap_bytes(), Image::default());
     let brokers = (1..=BROKERS).flat_map(|node| shape.broker(NodeId(node)));
     brokers.chain(shape.partitions()).for_each(|record| image.apply(&record).expect("it fits"));
@@ -92,8 +92,8 @@ fn metadata_alone(shape: Shape) {
 }
 
 /// Work is that of all its cores together, and of the simulator and the stand-ins with them: one thread does all of it.
-fn whole_broker(shape: Shape) {
-    let mut crowd = Crowd::gather(1, shape);
+fn whole_broker(shape: ClusterShape) {
+    let mut crowd = LargeCluster::gather(1, shape);
     let before = crowd.traffic();
     crowd.pass(Duration::from_secs(REST_SECONDS.into()));
     let (after, seconds) = (crowd.traffic(), u64::from(REST_SECONDS));

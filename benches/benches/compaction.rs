@@ -4,11 +4,11 @@
 
 use std::hint::black_box;
 
-use benches::Chance;
+use benches::SeededRng;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use engine::base::{LeaderEpoch, Offset, WallMs};
 use engine::log::ProducerTable;
-use engine::log::cleaner::{Fill, OffsetMap, Round, Survivors};
+use engine::log::cleaner::{OffsetMap, OffsetMapBuilder, RecordFilter, Round};
 use engine::record::{BatchBuilder, BatchHeader, Codec};
 
 /// As in the product.
@@ -24,7 +24,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// A log in which the keys come in an order of chance, `TIMES` times each on average.
 fn log(codec: Codec, value_bytes: usize, keys: u64) -> Vec<Vec<u8>> {
-    let mut chance = Chance::new(0x9e37_79b9_7f4a_7c15);
+    let mut chance = SeededRng::new(0x9e37_79b9_7f4a_7c15);
     let (mut batches, mut offset, mut value) = (Vec::new(), 0, vec![0; value_bytes]);
     while offset < keys * TIMES {
         let mut builder = BatchBuilder::new(codec);
@@ -44,12 +44,13 @@ fn log(codec: Codec, value_bytes: usize, keys: u64) -> Vec<Vec<u8>> {
 
 fn compact(batches: &[Vec<u8>], out: &mut Vec<u8>) -> u64 {
     let end = BatchHeader::peek(batches.last().expect("a log")).expect("a batch").next_offset();
-    let mut fill = Fill::new(OffsetMap::new(Offset(0), end, 128 << 20, 900_000, 7), Offset(0), Vec::new());
+    let mut fill =
+        OffsetMapBuilder::new(OffsetMap::new(Offset(0), end, 128 << 20, 900_000, 7), Offset(0), Vec::new());
     for batch in batches {
         assert!(engine::record::crc_matches(batch) && fill.visit(batch));
     }
     let round = Round::new(fill.finish(), &ProducerTable::new(), WallMs(0), DAY_MS);
-    let mut survivors = Survivors::new(&round, Vec::new());
+    let mut survivors = RecordFilter::new(&round, Vec::new());
     for batch in batches {
         assert!(engine::record::crc_matches(batch));
         out.clear();

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use benches::{Chance, real_dir};
+use benches::{SeededRng, real_dir};
 use engine::base::{CoreId, LeaderEpoch, Now, PartitionKey, TopicId, WallMs};
 use engine::config::{CleanerSettings, Cleanup, TopicSettings};
 use engine::partition::HostedPartition;
@@ -74,7 +74,7 @@ async fn measure(
     keys: u64,
     cleaner: &impl Fn(bool),
 ) {
-    let (mut chance, mut value) = (Chance::new(1), vec![0; VALUE_BYTES]);
+    let (mut chance, mut value) = (SeededRng::new(1), vec![0; VALUE_BYTES]);
     let (mut ticket, mut plain) = (None, 0);
     while plain < LOG_BYTES {
         let mut builder = BatchBuilder::new(codec);

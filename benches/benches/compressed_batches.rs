@@ -3,16 +3,16 @@
 
 use std::hint::black_box;
 
-use benches::{Chance, NOW_MS, compare, limits};
+use benches::{NOW_MS, SeededRng, compare, limits};
 use criterion::{Criterion, criterion_group, criterion_main};
-use engine::record::{BatchBuilder, Codec, Compression, Inspector};
+use engine::record::{BatchBuilder, BatchValidator, Codec, Compression};
 
 const PACKED: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
 /// Records of some 250 bytes as services log them: words that repeat, numbers that do not.
 fn batch(codec: Codec, bytes: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new(codec);
-    let mut chance = Chance::new(1);
+    let mut chance = SeededRng::new(1);
     while builder.bytes() < bytes {
         let (user, trace) = (chance.below(1 << 16), chance.below(1 << 56));
         let level = ["info", "info", "info", "warn", "error"][chance.below(5) as usize];
@@ -28,8 +28,8 @@ fn batch(codec: Codec, bytes: usize) -> Vec<u8> {
 }
 
 fn compressed(_: &mut Criterion) {
-    let mut inspector = Inspector::default();
-    let mut baseline = Inspector::default();
+    let mut inspector = BatchValidator::default();
+    let mut baseline = BatchValidator::default();
     for (size, bytes, rounds) in [("16 KiB", 16 << 10, 400), ("1 MiB", 1 << 20, 8)] {
         let plain = batch(Codec::None, bytes);
         let mut check =

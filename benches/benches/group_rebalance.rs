@@ -11,8 +11,8 @@ use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
 use engine::base::{CoreId, Instant, NodeId, Now, PartitionKey, TopicId, WallMs};
 use engine::config::GroupSettings;
 use engine::group::{
-    Answer, Ask, ConsumerHeartbeatAsk, Coordinator, Effect, JoinAnswer, JoinAsk, MemberRef, Protocol,
-    SyncAsk, Token,
+    ConsumerHeartbeatRequest, Coordinator, Effect, GroupRequest, GroupResponse, JoinGroupRequest,
+    JoinGroupResponse, MemberRef, Protocol, SyncGroupRequest, Token,
 };
 use engine::metadata::{Image, MetadataRecord, PartitionState, Position};
 use uuid::Uuid;
@@ -24,7 +24,7 @@ const NOW: Now = Now { mono: Instant(1_000_000_000), wall: WallMs(1_700_000_000_
 /// A coordinator whose disk is at once.
 struct World {
     coordinator: Coordinator,
-    answers: Vec<(Token, Answer)>,
+    answers: Vec<(Token, GroupResponse)>,
     records: usize,
 }
 
@@ -36,7 +36,7 @@ impl World {
         World { coordinator, answers: Vec::new(), records: 0 }
     }
 
-    fn ask(&mut self, token: u64, ask: Ask) {
+    fn ask(&mut self, token: u64, ask: GroupRequest) {
         let mut effects = Vec::new();
         self.coordinator.ask(NOW, Token(token), ask, &mut effects);
         while !effects.is_empty() {
@@ -79,7 +79,7 @@ fn beat(world: &mut World, place: usize, member: &mut Member) -> bool {
     let joins = member.epoch == 0;
     world.ask(
         place as u64,
-        Ask::ConsumerHeartbeat(ConsumerHeartbeatAsk {
+        GroupRequest::ConsumerHeartbeat(ConsumerHeartbeatRequest {
             group: "shop".to_owned(),
             member: format!("member-{place}"),
             epoch: member.epoch,
@@ -88,10 +88,10 @@ fn beat(world: &mut World, place: usize, member: &mut Member) -> bool {
             owned: Some(member.owned.clone()),
             client_id: "client".to_owned(),
             client_host: "/127.0.0.1".to_owned(),
-            ..ConsumerHeartbeatAsk::default()
+            ..ConsumerHeartbeatRequest::default()
         }),
     );
-    let Some((_, Answer::ConsumerHeartbeat(Ok(told)))) = world.answers.pop() else {
+    let Some((_, GroupResponse::ConsumerHeartbeat(Ok(told)))) = world.answers.pop() else {
         panic!("a heartbeat is answered")
     };
     let moved = told.epoch != member.epoch || told.assignment.is_some();
@@ -122,7 +122,7 @@ fn new_group() -> (World, Vec<Member>) {
 fn classic_join(world: &mut World, place: usize, member: &str) {
     world.ask(
         place as u64,
-        Ask::Join(JoinAsk {
+        GroupRequest::Join(JoinGroupRequest {
             who: MemberRef {
                 group: "shop".to_owned(),
                 generation: -1,
@@ -143,11 +143,11 @@ fn classic_join(world: &mut World, place: usize, member: &str) {
 }
 
 /// Everybody who joined syncs; the leader brings a part of 40 bytes for each.
-fn classic_sync(world: &mut World) -> Vec<JoinAnswer> {
-    let joined: Vec<(Token, JoinAnswer)> = std::mem::take(&mut world.answers)
+fn classic_sync(world: &mut World) -> Vec<JoinGroupResponse> {
+    let joined: Vec<(Token, JoinGroupResponse)> = std::mem::take(&mut world.answers)
         .into_iter()
         .map(|(token, answer)| match answer {
-            Answer::Join(Ok(joined)) => (token, joined),
+            GroupResponse::Join(Ok(joined)) => (token, joined),
             other => panic!("a join is answered with {other:?}"),
         })
         .collect();
@@ -155,7 +155,7 @@ fn classic_sync(world: &mut World) -> Vec<JoinAnswer> {
         let part = |m: &engine::group::JoinedMember| (m.id.clone(), Bytes::from_static(&[0; 60]));
         world.ask(
             *token,
-            Ask::Sync(SyncAsk {
+            GroupRequest::Sync(SyncGroupRequest {
                 who: MemberRef {
                     group: "shop".to_owned(),
                     generation: member.generation,

@@ -11,7 +11,7 @@ const FRAMES: usize = 20;
 
 /// Whose code allocates.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Whose {
+pub enum AllocationOwner {
     /// A crate of this repository.
     Ours,
     /// The runtime, for its own operations.
@@ -27,7 +27,7 @@ const OURS: [&str; 5] = ["", "engine", "engine/store", "engine/wire", "server"];
 const RUNTIME: [&str; 8] = ["sys", "io", "executor", "task", "timer", "channels", "net", "sync"];
 
 /// Whose code a frame is in, and its place: `0xADDRESS: function (path/of/file.rs:line:column)`.
-fn place(frame: &str) -> Option<(Whose, String)> {
+fn place(frame: &str) -> Option<(AllocationOwner, String)> {
     let (function, rest) = frame.split_once(": ")?.1.rsplit_once(" (")?;
     let mut parts = rest.split(':');
     let (file, line) = (parts.next()?, parts.next()?);
@@ -35,9 +35,9 @@ fn place(frame: &str) -> Option<(Whose, String)> {
     let owner = if file.starts_with("benches/") {
         return None;
     } else if OURS.iter().any(|folder| root.join(folder).join(file).is_file()) {
-        Whose::Ours
+        AllocationOwner::Ours
     } else if file.starts_with("glommio-") || RUNTIME.iter().any(|f| file.starts_with(&format!("src/{f}/"))) {
-        Whose::Runtime
+        AllocationOwner::Runtime
     } else {
         return None;
     };
@@ -47,7 +47,7 @@ fn place(frame: &str) -> Option<(Whose, String)> {
 
 /// One place that allocates: blocks and bytes it took.
 #[derive(Default, Debug)]
-pub struct Site {
+pub struct AllocationSite {
     /// Allocations.
     pub blocks: u64,
     /// Their bytes.
@@ -55,13 +55,13 @@ pub struct Site {
 }
 
 /// What was allocated, by owner and place (`file:line function`).
-pub type Sites = BTreeMap<(Whose, String), Site>;
+pub type AllocationSites = BTreeMap<(AllocationOwner, String), AllocationSite>;
 
 /// Runs `work` and gives what was allocated meanwhile, by owner and place.
 ///
 /// # Panics
 /// If the profile cannot be written, or another one is being taken.
-pub fn profile(work: impl FnOnce()) -> Sites {
+pub fn profile(work: impl FnOnce()) -> AllocationSites {
     let dir = real_dir();
     let path = dir.path().join("heap.json");
     let profiler = dhat::Profiler::builder().file_name(&path).trim_backtraces(Some(FRAMES)).build();
@@ -70,12 +70,13 @@ pub fn profile(work: impl FnOnce()) -> Sites {
     let text = std::fs::read(&path).expect("the profile");
     let profile: serde_json::Value = serde_json::from_slice(&text).expect("a profile is JSON");
     let frames = profile["ftbl"].as_array().expect("frames");
-    let mut sites = Sites::new();
+    let mut sites = AllocationSites::new();
     for point in profile["pps"].as_array().expect("points") {
         let stack = point["fs"].as_array().expect("a stack").iter();
         let mut named = stack.filter_map(|i| frames[i.as_u64()? as usize].as_str());
         let owner = named.find_map(place);
-        let site = sites.entry(owner.unwrap_or((Whose::Neither, "elsewhere".to_owned()))).or_default();
+        let site =
+            sites.entry(owner.unwrap_or((AllocationOwner::Neither, "elsewhere".to_owned()))).or_default();
         site.blocks += point["tbk"].as_u64().expect("blocks");
         site.bytes += point["tb"].as_u64().expect("bytes");
     }

@@ -22,9 +22,9 @@
 //! Run one with `cargo bench -p benches --bench NAME`. Results are ratios to a baseline from the same run,
 //! because the noise between two runs exceeds the effect of most changes.
 
-mod chance;
 pub mod heap;
 pub mod on_core;
+mod random;
 
 use std::future::Future;
 use std::task::{Context, Poll, Waker};
@@ -33,7 +33,7 @@ use std::time::Instant;
 use engine::base::{PartitionKey, TopicId, WallMs};
 use engine::record::{BatchBuilder, Codec, Limits, TimestampType};
 
-pub use chance::Chance;
+pub use random::SeededRng;
 
 /// A batch of `records` records with values of `value_bytes` bytes, at time `timestamp` (ms).
 #[must_use]

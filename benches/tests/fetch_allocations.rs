@@ -7,7 +7,7 @@
 mod harness;
 
 use benches::batch;
-use benches::heap::{Whose, profile};
+use benches::heap::{AllocationOwner, profile};
 use harness::{Broker, Client, Want};
 use wire::{List, Message, Reader, fetch};
 
@@ -77,7 +77,7 @@ fn a_warm_fetch_of_the_tail_allocates_nothing_of_ours() {
     let mut count = || profile(|| (0..ROUNDS_COUNTED).for_each(|_| _ = round()));
     let mut sites = count();
     for _ in 1..COUNTS_MAX {
-        if sites.iter().any(|((whose, _), _)| *whose == Whose::Ours) {
+        if sites.iter().any(|((whose, _), _)| *whose == AllocationOwner::Ours) {
             sites = count();
         }
     }
@@ -85,6 +85,6 @@ fn a_warm_fetch_of_the_tail_allocates_nothing_of_ours() {
         broker.client().produce("t", 0, -1, &batch);
     });
     assert!(!seen.is_empty(), "a new connection allocates: a profile without it sees nothing");
-    let ours: Vec<_> = sites.iter().filter(|((whose, _), _)| *whose == Whose::Ours).collect();
+    let ours: Vec<_> = sites.iter().filter(|((whose, _), _)| *whose == AllocationOwner::Ours).collect();
     assert!(ours.is_empty(), "{ROUNDS_COUNTED} rounds allocated here: {ours:#?}");
 }

@@ -1,4 +1,4 @@
-//! The tests of this crate run cores as the broker does: see `src/ring/guest.rs`.
+//! The tests of this crate run cores as the broker does: see `src/ring/glommio_bridge.rs`.
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");

@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 
-use perf::compare::{self, Question, runs};
+use perf::compare::{self, CompareOptions, runs};
 use perf::report::{self, Run, page, sample};
 use perf::versus::sample as sample_versus;
 
@@ -31,7 +31,7 @@ fn main() -> anyhow::Result<()> {
     }
     let (a, b) = (runs::read(&dir.join("a"))?, runs::read(&dir.join("b"))?);
     let command_line = "ringlog report compare a b".to_string();
-    let question = Question { command_line, ..Question::default() };
+    let question = CompareOptions { command_line, ..CompareOptions::default() };
     let document = compare::answer(&a, &b, &[], question)?;
     let file = dir.join("comparison.html");
     std::fs::write(dir.join("comparison.json"), serde_json::to_string_pretty(&document)?)?;

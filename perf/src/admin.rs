@@ -21,7 +21,7 @@ const ANSWER_BYTES_MAX: u64 = 256 << 20;
 #[error(
     "cannot reach the admin endpoint at {at} ({source}); check that this is the broker's admin.listen address"
 )]
-pub struct Unreachable {
+pub struct AdminUnreachable {
     at: String,
     source: std::io::Error,
 }
@@ -53,7 +53,7 @@ pub(crate) fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
 /// # Errors
 /// As [`get`], and settings that are of no use.
 pub fn ask(at: &str, security: &SecurityArgs, method: &str, path: &str) -> anyhow::Result<String> {
-    let unreachable = |source| Unreachable { at: at.to_owned(), source };
+    let unreachable = |source| AdminUnreachable { at: at.to_owned(), source };
     let (place, tls) = match at.strip_prefix(HTTPS) {
         Some(place) => (place, Some(security.tls()?)),
         None => (at, None),

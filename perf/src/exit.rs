@@ -16,7 +16,7 @@
 use std::fmt::Display;
 
 use crate::bench::{child, disk};
-use crate::compare::Refusal;
+use crate::compare::CompareError;
 use crate::compare::noise::NoiseError;
 use crate::load::LoadError;
 use crate::load::client::ClientError;
@@ -43,36 +43,36 @@ pub const INTERRUPTED: u8 = 130;
 /// Wrong usage, found after parsing.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Usage(String);
+pub struct UsageError(String);
 
-impl Usage {
+impl UsageError {
     /// Says that `reason` is the user's to mend. Causes are part of the sentence.
-    pub fn because(reason: impl Into<anyhow::Error>) -> Usage {
-        Usage(sentence(&reason.into()))
+    pub fn because(reason: impl Into<anyhow::Error>) -> UsageError {
+        UsageError(sentence(&reason.into()))
     }
 
     /// The same, in words.
-    pub fn new(reason: impl Display) -> Usage {
-        Usage(reason.to_string())
+    pub fn new(reason: impl Display) -> UsageError {
+        UsageError(reason.to_string())
     }
 
     /// A partition was asked for that a topic of so many does not have.
     #[must_use]
-    pub fn no_partition(topic: &str, partitions: usize, asked: i32) -> Usage {
+    pub fn no_partition(topic: &str, partitions: usize, asked: i32) -> UsageError {
         let last = partitions.saturating_sub(1);
-        Usage(format!("{topic} has partitions 0 to {last}; partition {asked} does not exist"))
+        UsageError(format!("{topic} has partitions 0 to {last}; partition {asked} does not exist"))
     }
 }
 
 /// Something that this machine lacks, in words.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Precondition(String);
+pub struct PreconditionError(String);
 
-impl Precondition {
+impl PreconditionError {
     /// Says what is missing and how to get it.
-    pub fn new(reason: impl Display) -> Precondition {
-        Precondition(reason.to_string())
+    pub fn new(reason: impl Display) -> PreconditionError {
+        PreconditionError(reason.to_string())
     }
 }
 
@@ -94,29 +94,29 @@ pub fn sentence(error: &anyhow::Error) -> String {
 #[must_use]
 pub fn code(error: &anyhow::Error) -> u8 {
     for cause in error.chain() {
-        if cause.is::<Usage>() {
+        if cause.is::<UsageError>() {
             return USAGE;
         }
         if cause.is::<crate::versus::Interrupted>() {
             return INTERRUPTED;
         }
-        if cause.is::<disk::Refusal>() || cause.is::<Precondition>() {
+        if cause.is::<disk::DiskCheckError>() || cause.is::<PreconditionError>() {
             return PRECONDITION;
         }
-        if let Some(refusal) = cause.downcast_ref::<Refusal>() {
+        if let Some(refusal) = cause.downcast_ref::<CompareError>() {
             return match refusal {
-                Refusal::Unlike(_) => PRECONDITION,
-                Refusal::Broken(_) => DATA_CHECK,
-                Refusal::NoMetric { .. } => USAGE,
+                CompareError::Unlike(_) => PRECONDITION,
+                CompareError::Broken(_) => DATA_CHECK,
+                CompareError::NoMetric { .. } => USAGE,
             };
         }
         if let Some(NoiseError::TooFew { .. }) = cause.downcast_ref::<NoiseError>() {
             return INVALID;
         }
-        if let Some(not_ready) = cause.downcast_ref::<child::NotReady>() {
+        if let Some(not_ready) = cause.downcast_ref::<child::BrokerStartError>() {
             return not_ready.code.and_then(|c| u8::try_from(c).ok()).filter(|c| *c != 0).unwrap_or(FAILED);
         }
-        if cause.is::<crate::admin::Unreachable>() {
+        if cause.is::<crate::admin::AdminUnreachable>() {
             return CONNECTION;
         }
         if let Some(e) = cause.downcast_ref::<LoadError>() {
@@ -167,7 +167,7 @@ mod tests {
             sentence(&error.context("topic list")),
             "topic list: cannot connect to h:1: Connection refused"
         );
-        assert_eq!(Usage::because(anyhow!("b").context("a")).to_string(), "a: b");
+        assert_eq!(UsageError::because(anyhow!("b").context("a")).to_string(), "a: b");
     }
 
     #[test]
@@ -176,11 +176,11 @@ mod tests {
             address: "h:1".to_string(),
             source: io::ErrorKind::ConnectionRefused.into(),
         };
-        let refusal = disk::Refusal::TooLittleRoom { dir: PathBuf::new(), needed: 1, free: 0 };
-        let not_ready = child::NotReady { code: Some(3), said: "the port is taken".to_string() };
+        let refusal = disk::DiskCheckError::TooLittleRoom { dir: PathBuf::new(), needed: 1, free: 0 };
+        let not_ready = child::BrokerStartError { code: Some(3), said: "the port is taken".to_string() };
         let cases: [(anyhow::Error, u8); 7] = [
             (anyhow!("anything"), FAILED),
-            (Usage::new("bad flag").into(), USAGE),
+            (UsageError::new("bad flag").into(), USAGE),
             (LoadError::Plan(crate::load::plan::PlanError::NoWindow).into(), USAGE),
             (refusal.into(), PRECONDITION),
             (not_ready.into(), PRECONDITION),

@@ -29,12 +29,12 @@
 pub mod address;
 pub mod admin;
 pub mod bench;
+pub mod color;
 pub mod compare;
+pub mod default_dirs;
 pub mod exit;
 pub mod floors;
 pub mod load;
-pub mod paint;
-pub mod places;
 mod process;
 pub mod report;
 mod scratch;

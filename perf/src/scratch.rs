@@ -1,6 +1,6 @@
 //! Temporary data directories, and the cleanup of those that a killed benchmark left behind.
 //!
-//! A directory is deleted only if it holds the marker file that [`Scratch::new`] writes; its name proves nothing. The owner
+//! A directory is deleted only if it holds the marker file that [`ScratchDir::new`] writes; its name proves nothing. The owner
 //! keeps the marker locked, which also works between containers that cannot see each other's processes.
 
 use std::fs::{self, File, read_dir, read_link};
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::places;
+use crate::default_dirs;
 
 const MARKER: &str = ".ringlog-scratch";
 
@@ -18,19 +18,19 @@ const BROKER_LOCK: &str = "lock";
 
 /// A new directory that is deleted on drop.
 #[derive(Debug)]
-pub(crate) struct Scratch {
+pub(crate) struct ScratchDir {
     path: PathBuf,
     _marker: File,
 }
 
-impl Scratch {
+impl ScratchDir {
     /// Creates a directory in `parent`, named after `role` and this process. An existing directory is never reused.
-    pub(crate) fn new(parent: &Path, role: &str) -> io::Result<Scratch> {
-        let path = places::create_unique_dir(&parent.join(format!("{role}-{}", std::process::id())))?;
+    pub(crate) fn new(parent: &Path, role: &str) -> io::Result<ScratchDir> {
+        let path = default_dirs::create_unique_dir(&parent.join(format!("{role}-{}", std::process::id())))?;
         // Locked before it gets its name, or a concurrent cleanup would take the directory for abandoned.
         let marker = tempfile::NamedTempFile::new_in(&path)?;
         marker.as_file().lock()?;
-        Ok(Scratch { _marker: marker.persist(path.join(MARKER))?, path })
+        Ok(ScratchDir { _marker: marker.persist(path.join(MARKER))?, path })
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -38,7 +38,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         // A failed cleanup is not worth failing a finished run for.
         let _ = fs::remove_dir_all(&self.path);
@@ -97,7 +97,8 @@ mod tests {
     #[test]
     fn only_abandoned_directories_and_their_brokers_are_removed() {
         let parent = tempfile::tempdir().unwrap();
-        let (abandoned, live) = (abandoned_dir(parent.path()), Scratch::new(parent.path(), "live").unwrap());
+        let (abandoned, live) =
+            (abandoned_dir(parent.path()), ScratchDir::new(parent.path(), "live").unwrap());
         let (mut orphan, mut running) = (broker_in(&abandoned), broker_in(live.path()));
         let mut shell = Command::new("cat").current_dir(&abandoned).stdin(Stdio::piped()).spawn().unwrap();
         assert_eq!(remove_abandoned(parent.path()), 1);
@@ -124,7 +125,7 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let existing = parent.path().join(format!("own-{}", std::process::id()));
         fs::create_dir(&existing).unwrap();
-        drop(Scratch::new(parent.path(), "own").unwrap());
+        drop(ScratchDir::new(parent.path(), "own").unwrap());
         assert_eq!(remove_abandoned(parent.path()), 0);
         let left: Vec<PathBuf> =
             read_dir(parent.path()).unwrap().map(|entry| entry.unwrap().path()).collect();

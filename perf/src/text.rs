@@ -1,7 +1,7 @@
 //! Text as people's programs write it: with a byte-order mark, in UTF-16, or plain. Every command reads text here.
 //!
 //! A mark decides, because it is the writer's word. Bytes without one pass as they are where they may be anything
-//! ([`Decoding`], the values of records), and must be UTF-8 where they are meant to be read ([`read`]).
+//! ([`TextDecoder`], the values of records), and must be UTF-8 where they are meant to be read ([`read`]).
 
 use std::fs::File;
 use std::io::Read;
@@ -12,24 +12,24 @@ use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_16BE, UTF_16LE};
 
 /// What a byte-order mark says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Marked {
+enum ByteOrderMark {
     Utf8,
     Utf16(&'static Encoding),
     Utf32,
 }
 
 /// The longer ones first: UTF-16's is the beginning of UTF-32's.
-const MARKS: [(&[u8], Marked); 5] = [
-    (&[0xFF, 0xFE, 0, 0], Marked::Utf32),
-    (&[0, 0, 0xFE, 0xFF], Marked::Utf32),
-    (&[0xEF, 0xBB, 0xBF], Marked::Utf8),
-    (&[0xFF, 0xFE], Marked::Utf16(UTF_16LE)),
-    (&[0xFE, 0xFF], Marked::Utf16(UTF_16BE)),
+const MARKS: [(&[u8], ByteOrderMark); 5] = [
+    (&[0xFF, 0xFE, 0, 0], ByteOrderMark::Utf32),
+    (&[0, 0, 0xFE, 0xFF], ByteOrderMark::Utf32),
+    (&[0xEF, 0xBB, 0xBF], ByteOrderMark::Utf8),
+    (&[0xFF, 0xFE], ByteOrderMark::Utf16(UTF_16LE)),
+    (&[0xFE, 0xFF], ByteOrderMark::Utf16(UTF_16BE)),
 ];
 
 /// Bytes that are not the text that their mark promises.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum NotText {
+pub enum TextEncodingError {
     /// A form that nobody writes on purpose.
     #[error("UTF-32 input is not supported: save it as UTF-8")]
     Utf32,
@@ -39,7 +39,7 @@ pub enum NotText {
 }
 
 /// Bytes on their way to UTF-8, piece by piece.
-pub struct Decoding(State);
+pub struct TextDecoder(State);
 
 enum State {
     /// Too few bytes yet to tell a mark.
@@ -48,31 +48,31 @@ enum State {
     Coded(Decoder),
 }
 
-impl Default for Decoding {
-    fn default() -> Decoding {
-        Decoding(State::Start(Vec::new()))
+impl Default for TextDecoder {
+    fn default() -> TextDecoder {
+        TextDecoder(State::Start(Vec::new()))
     }
 }
 
-impl Decoding {
+impl TextDecoder {
     /// Leaves all bytes as they are, a mark too.
     #[must_use]
-    pub fn none() -> Decoding {
-        Decoding(State::Plain)
+    pub fn none() -> TextDecoder {
+        TextDecoder(State::Plain)
     }
 
     /// Text in this encoding; a mark goes.
     #[must_use]
-    pub fn from(encoding: &'static Encoding) -> Decoding {
-        Decoding(State::Coded(encoding.new_decoder_with_bom_removal()))
+    pub fn from(encoding: &'static Encoding) -> TextDecoder {
+        TextDecoder(State::Coded(encoding.new_decoder_with_bom_removal()))
     }
 
     /// Appends what `bytes` are to `out`; `last` says that no more follow. A few bytes at the beginning wait for the
     /// next call.
     ///
     /// # Errors
-    /// [`NotText`]; what came before it is in `out`.
-    pub fn feed(&mut self, bytes: &[u8], last: bool, out: &mut Vec<u8>) -> Result<(), NotText> {
+    /// [`TextEncodingError`]; what came before it is in `out`.
+    pub fn feed(&mut self, bytes: &[u8], last: bool, out: &mut Vec<u8>) -> Result<(), TextEncodingError> {
         match &mut self.0 {
             State::Plain => {
                 out.extend_from_slice(bytes);
@@ -88,11 +88,11 @@ impl Decoding {
                 let held = std::mem::take(held);
                 let marked = MARKS.iter().find(|(mark, _)| held.starts_with(mark));
                 self.0 = match marked {
-                    None | Some((_, Marked::Utf8)) => State::Plain,
-                    Some((_, Marked::Utf16(encoding))) => {
+                    None | Some((_, ByteOrderMark::Utf8)) => State::Plain,
+                    Some((_, ByteOrderMark::Utf16(encoding))) => {
                         State::Coded(encoding.new_decoder_without_bom_handling())
                     }
-                    Some((_, Marked::Utf32)) => return Err(NotText::Utf32),
+                    Some((_, ByteOrderMark::Utf32)) => return Err(TextEncodingError::Utf32),
                 };
                 self.feed(&held[marked.map_or(0, |(mark, _)| mark.len())..], last, out)
             }
@@ -100,7 +100,12 @@ impl Decoding {
     }
 }
 
-fn decode(decoder: &mut Decoder, mut bytes: &[u8], last: bool, out: &mut Vec<u8>) -> Result<(), NotText> {
+fn decode(
+    decoder: &mut Decoder,
+    mut bytes: &[u8],
+    last: bool,
+    out: &mut Vec<u8>,
+) -> Result<(), TextEncodingError> {
     loop {
         let at = out.len();
         let room = decoder.max_utf8_buffer_length_without_replacement(bytes.len()).unwrap_or(bytes.len() * 3);
@@ -111,7 +116,7 @@ fn decode(decoder: &mut Decoder, mut bytes: &[u8], last: bool, out: &mut Vec<u8>
         match result {
             DecoderResult::InputEmpty => return Ok(()),
             DecoderResult::OutputFull => {}
-            DecoderResult::Malformed(..) => return Err(NotText::Broken(decoder.encoding().name())),
+            DecoderResult::Malformed(..) => return Err(TextEncodingError::Broken(decoder.encoding().name())),
         }
     }
 }
@@ -149,7 +154,7 @@ pub fn read(path: &Path, bytes_max: u64) -> anyhow::Result<String> {
 /// The text that `bytes` are.
 fn of(bytes: &[u8]) -> anyhow::Result<String> {
     let mut text = Vec::with_capacity(bytes.len());
-    Decoding::default().feed(bytes, true, &mut text)?;
+    TextDecoder::default().feed(bytes, true, &mut text)?;
     let first = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
     if let Some(encoding) = unmarked_utf16(first) {
         bail!("the input looks like {encoding} without a byte-order mark: save it as UTF-8");
@@ -171,8 +176,8 @@ mod tests {
     }
 
     /// What comes out when the bytes come in pieces of this size.
-    fn fed(bytes: &[u8], piece: usize) -> Result<String, NotText> {
-        let (mut decoding, mut out) = (Decoding::default(), Vec::new());
+    fn fed(bytes: &[u8], piece: usize) -> Result<String, TextEncodingError> {
+        let (mut decoding, mut out) = (TextDecoder::default(), Vec::new());
         for piece in bytes.chunks(piece) {
             decoding.feed(piece, false, &mut out)?;
         }
@@ -201,9 +206,9 @@ mod tests {
 
     #[test]
     fn what_is_not_the_text_that_it_is_marked_as_is_refused() {
-        assert_eq!(fed(&[0xFF, 0xFE, 0, 0, b'a', 0, 0, 0], 3), Err(NotText::Utf32));
-        assert_eq!(fed(&[0xFF, 0xFE, b'a'], 2), Err(NotText::Broken("UTF-16LE")));
-        assert_eq!(fed(&[0xFE, 0xFF, 0xD8, 0, 0, b'a'], 9), Err(NotText::Broken("UTF-16BE")));
+        assert_eq!(fed(&[0xFF, 0xFE, 0, 0, b'a', 0, 0, 0], 3), Err(TextEncodingError::Utf32));
+        assert_eq!(fed(&[0xFF, 0xFE, b'a'], 2), Err(TextEncodingError::Broken("UTF-16LE")));
+        assert_eq!(fed(&[0xFE, 0xFF, 0xD8, 0, 0, b'a'], 9), Err(TextEncodingError::Broken("UTF-16BE")));
     }
 
     #[test]

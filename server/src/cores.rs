@@ -22,7 +22,7 @@ const CPUS_MAX: usize = 1024;
 
 /// What `server.cores` says.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub enum Cores {
+pub enum CpuSelection {
     /// As many as leave a CPU for everything else.
     #[default]
     Auto,
@@ -32,13 +32,13 @@ pub enum Cores {
     These(Vec<usize>),
 }
 
-impl Cores {
+impl CpuSelection {
     /// Reads `auto`, `all`, or a list such as `0,2-3`; `None` if it is none of these.
     #[must_use]
-    pub fn parse(text: &str) -> Option<Cores> {
+    pub fn parse(text: &str) -> Option<CpuSelection> {
         match text {
-            "auto" => return Some(Cores::Auto),
-            "all" => return Some(Cores::All),
+            "auto" => return Some(CpuSelection::Auto),
+            "all" => return Some(CpuSelection::All),
             _ => {}
         }
         let mut cpus = Vec::new();
@@ -55,18 +55,18 @@ impl Cores {
                 cpus.push(cpu);
             }
         }
-        Some(Cores::These(cpus))
+        Some(CpuSelection::These(cpus))
     }
 
     /// Where the executors of this process run, at least one.
     #[must_use]
     pub fn executors(&self) -> Vec<Cpu> {
         let ours = match self {
-            Cores::These(cpus) => return cpus.iter().copied().map(Cpu::Pinned).collect(),
-            Cores::Auto | Cores::All => usable_cpus(),
+            CpuSelection::These(cpus) => return cpus.iter().copied().map(Cpu::Pinned).collect(),
+            CpuSelection::Auto | CpuSelection::All => usable_cpus(),
         };
         match self {
-            Cores::Auto => auto(&ours, Machine::look(ours.len())),
+            CpuSelection::Auto => auto(&ours, CpuCapacity::look(ours.len())),
             _ if ours.is_empty() => vec![Cpu::Unbound],
             _ => ours.into_iter().map(Cpu::Pinned).collect(),
         }
@@ -75,17 +75,17 @@ impl Cores {
 
 /// What there is beside the CPUs that the process may use.
 #[derive(Clone, Copy, Debug)]
-struct Machine {
+struct CpuCapacity {
     /// CPUs that run.
     online: usize,
     /// How many CPUs' worth of time the process gets.
     time: usize,
 }
 
-impl Machine {
+impl CpuCapacity {
     /// What the kernel does not say is as much as the process's own `cpus`.
-    fn look(cpus: usize) -> Machine {
-        Machine {
+    fn look(cpus: usize) -> CpuCapacity {
+        CpuCapacity {
             online: glommio::CpuSet::online().map_or(cpus, |set| set.len()),
             time: std::thread::available_parallelism().map_or(cpus, NonZero::get),
         }
@@ -93,7 +93,7 @@ impl Machine {
 }
 
 /// The executors of a process that may use the CPUs `ours`.
-fn auto(ours: &[usize], machine: Machine) -> Vec<Cpu> {
+fn auto(ours: &[usize], machine: CpuCapacity) -> Vec<Cpu> {
     let all_but_one = |count: usize| count.saturating_sub(1).max(1);
     if machine.time < ours.len() || ours.is_empty() {
         return vec![Cpu::Unbound; all_but_one(machine.time)];
@@ -116,11 +116,11 @@ mod tests {
 
     #[test]
     fn cores_are_words_or_a_list_of_numbers_and_ranges() {
-        assert_eq!(Cores::parse("0,2-4"), Some(Cores::These(vec![0, 2, 3, 4])));
-        assert_eq!(Cores::parse("all"), Some(Cores::All));
-        assert_eq!(Cores::parse("auto"), Some(Cores::Auto));
+        assert_eq!(CpuSelection::parse("0,2-4"), Some(CpuSelection::These(vec![0, 2, 3, 4])));
+        assert_eq!(CpuSelection::parse("all"), Some(CpuSelection::All));
+        assert_eq!(CpuSelection::parse("auto"), Some(CpuSelection::Auto));
         for bad in ["", "a", "3-1", "1,1", "99999"] {
-            assert_eq!(Cores::parse(bad), None, "{bad}");
+            assert_eq!(CpuSelection::parse(bad), None, "{bad}");
         }
     }
 
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn one_cpu_is_left_to_others_unless_there_is_only_one() {
-        let on = |ours: &[usize]| auto(ours, Machine { online: ours.len(), time: ours.len() });
+        let on = |ours: &[usize]| auto(ours, CpuCapacity { online: ours.len(), time: ours.len() });
         assert_eq!(on(&[0]), pinned(&[0]));
         assert_eq!(on(&[0, 1]), pinned(&[0]));
         assert_eq!(on(&[0, 1, 2, 3]), pinned(&[0, 1, 2]));
@@ -138,13 +138,13 @@ mod tests {
 
     #[test]
     fn cpus_that_the_process_was_given_are_all_used() {
-        assert_eq!(auto(&[2, 3], Machine { online: 8, time: 2 }), pinned(&[2, 3]));
+        assert_eq!(auto(&[2, 3], CpuCapacity { online: 8, time: 2 }), pinned(&[2, 3]));
     }
 
     #[test]
     fn a_share_of_many_cpus_is_not_taken_for_all_of_them() {
         let many: Vec<usize> = (0..64).collect();
-        assert_eq!(auto(&many, Machine { online: 64, time: 4 }), vec![Cpu::Unbound; 3]);
-        assert_eq!(auto(&many, Machine { online: 64, time: 1 }), vec![Cpu::Unbound]);
+        assert_eq!(auto(&many, CpuCapacity { online: 64, time: 4 }), vec![Cpu::Unbound; 3]);
+        assert_eq!(auto(&many, CpuCapacity { online: 64, time: 1 }), vec![Cpu::Unbound]);
     }
 }

@@ -30,5 +30,5 @@ pub const COMMIT: &str = env!("RINGLOG_COMMIT");
 /// The version and the commit, for display.
 pub const BUILD: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("RINGLOG_COMMIT"), ")");
 
-pub use config::{Config, Refused, Sources};
-pub use start::{PendingRecovery, Running, StartError, leave_first_users, run, start};
+pub use config::{Config, ConfigSources, InvalidConfig};
+pub use start::{PendingRecovery, RunningBroker, StartError, leave_first_users, run, start};

@@ -8,7 +8,7 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedStatus};
 use rustls::{ClientConfig, CommonState, Error, InvalidMessage, ServerConfig};
 
-use crate::records::{Records, Renewal, announced};
+use crate::records::{KeyUpdater, Records, announced};
 
 /// What may have been heard and not be understood yet, in bytes: rustls takes no message above half of it.
 const HEARD_BYTES_MAX: usize = 128 * 1024;
@@ -27,7 +27,7 @@ enum Side {
 }
 
 /// What has come of it.
-pub struct Agreed {
+pub struct CompletedHandshake {
     /// Encrypts and decrypts from now on.
     pub records: Records,
     /// What the other end showed.
@@ -102,21 +102,21 @@ impl Handshake {
     ///
     /// # Errors
     /// They have not, or the configuration keeps its keys to itself.
-    pub fn finish(self) -> Result<Agreed, Error> {
+    pub fn finish(self) -> Result<CompletedHandshake, Error> {
         let first = |chain: Option<&[CertificateDer<'static>]>| chain?.first().cloned();
         let (certificate, secrets, renewal) = match self.side {
             Side::Server(tls) => {
                 let certificate = first(tls.peer_certificates());
                 let (secrets, rest) = tls.dangerous_into_kernel_connection()?;
-                (certificate, secrets, Renewal::Server(rest))
+                (certificate, secrets, KeyUpdater::Server(rest))
             }
             Side::Client(tls) => {
                 let certificate = first(tls.peer_certificates());
                 let (secrets, rest) = tls.dangerous_into_kernel_connection()?;
-                (certificate, secrets, Renewal::Client(rest))
+                (certificate, secrets, KeyUpdater::Client(rest))
             }
         };
-        Ok(Agreed {
+        Ok(CompletedHandshake {
             records: Records::new(secrets, renewal)?,
             certificate,
             rest: self.heard.as_slice().to_vec(),

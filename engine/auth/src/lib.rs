@@ -45,7 +45,7 @@ mod tests;
 pub mod tls;
 pub mod token;
 mod trust;
-mod version_one;
+mod x509_v1;
 
 pub use rustls;
 

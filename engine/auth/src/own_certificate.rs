@@ -9,8 +9,8 @@ use rustls::{CertificateError, Error};
 
 use crate::certificate::{allows_server_auth, check_validity, is_ca, is_self_issued, parse};
 use crate::keys::Identity;
-use crate::tls::{ServerSide, TlsError, server_verifier};
-use crate::trust::Brokers;
+use crate::tls::{ServerTlsOptions, TlsError, server_verifier};
+use crate::trust::BrokerCertVerifier;
 
 /// Why peers would reject a certificate.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -64,7 +64,7 @@ pub fn check_for_clients(identity: &Identity, now: UnixTime) -> Result<(), Certi
 /// Such a broker would reject it.
 pub fn check_for_brokers(
     identity: &Identity,
-    side: &ServerSide,
+    side: &ServerTlsOptions,
     now: UnixTime,
 ) -> Result<(), CertificateDefect> {
     let (own, intermediates) = identity.chain.split_first().ok_or(Error::NoCertificatesPresented)?;
@@ -75,8 +75,10 @@ pub fn check_for_brokers(
     }
     let provider = side.ciphers.provider()?;
     side.client_verifier(&provider)?.verify_client_cert(own, intermediates, now)?;
-    let verifier =
-        Brokers { checks_names: false, ..server_verifier(&side.trusted, &side.revoked, &provider)? };
+    let verifier = BrokerCertVerifier {
+        checks_names: false,
+        ..server_verifier(&side.trusted, &side.revoked, &provider)?
+    };
     verifier.verify_server_cert(own, intermediates, &ServerName::from(Ipv4Addr::UNSPECIFIED), &[], now)?;
     Ok(())
 }

@@ -48,7 +48,7 @@ const WARNING: u8 = 1;
 const FATAL: u8 = 2;
 
 /// What is left of rustls: it derives the next keys.
-pub(crate) enum Renewal {
+pub(crate) enum KeyUpdater {
     Server(KernelConnection<ServerConnectionData>),
     Client(KernelConnection<ClientConnectionData>),
 }
@@ -56,8 +56,8 @@ pub(crate) enum Renewal {
 macro_rules! either {
     ($renewal:expr, $call:ident) => {
         match $renewal {
-            Renewal::Server(tls) => tls.$call(),
-            Renewal::Client(tls) => tls.$call(),
+            KeyUpdater::Server(tls) => tls.$call(),
+            KeyUpdater::Client(tls) => tls.$call(),
         }
     };
 }
@@ -94,7 +94,7 @@ impl Key {
 
 /// Both directions of one connection.
 pub struct Records {
-    renewal: Renewal,
+    renewal: KeyUpdater,
     is_tls13: bool,
     /// Bytes of the nonce before each record's.
     explicit: usize,
@@ -116,7 +116,7 @@ pub struct Records {
 
 /// What a call has done.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Opened {
+pub struct DecryptProgress {
     /// Bytes of whole records that it is done with.
     pub used: usize,
     /// Bytes that it has given.
@@ -136,7 +136,7 @@ fn head(kind: u8, bytes: usize) -> [u8; HEAD_BYTES] {
 }
 
 impl Records {
-    pub(crate) fn new(secrets: ExtractedSecrets, renewal: Renewal) -> Result<Records, Error> {
+    pub(crate) fn new(secrets: ExtractedSecrets, renewal: KeyUpdater) -> Result<Records, Error> {
         let (is_tls13, sent_max) = match either!(&renewal, negotiated_cipher_suite) {
             SupportedCipherSuite::Tls13(suite) => (true, suite.common.confidentiality_limit),
             SupportedCipherSuite::Tls12(suite) => (false, suite.common.confidentiality_limit),
@@ -259,7 +259,7 @@ impl Records {
     ///
     /// # Errors
     /// Bytes that were changed on their way or break the protocol, or the other end's alert: once all before them was given.
-    pub fn open(&mut self, raw: &mut [u8], into: &mut [u8]) -> Result<Opened, Error> {
+    pub fn open(&mut self, raw: &mut [u8], into: &mut [u8]) -> Result<DecryptProgress, Error> {
         let (mut used, mut given) = (0, self.give_kept(into));
         while given < into.len() && self.end.is_none() {
             let Some(bytes) = announced(&raw[used..]) else { break };
@@ -276,7 +276,7 @@ impl Records {
         }
         match &self.end {
             Some(Err(error)) if given == 0 => Err(error.clone()),
-            _ => Ok(Opened { used, given }),
+            _ => Ok(DecryptProgress { used, given }),
         }
     }
 
@@ -361,7 +361,7 @@ impl Records {
         let mut rest = &all[..];
         while let [kind, high, middle, low, behind @ ..] = rest {
             let bytes = u32::from_be_bytes([0, *high, *middle, *low]) as usize;
-            let is_ticket = *kind == NEW_SESSION_TICKET && matches!(self.renewal, Renewal::Client(_));
+            let is_ticket = *kind == NEW_SESSION_TICKET && matches!(self.renewal, KeyUpdater::Client(_));
             match behind {
                 // Nothing follows it under the old key.
                 [asks @ (0 | 1)] if (*kind, bytes) == (KEY_UPDATE, 1) => {

@@ -15,8 +15,8 @@ use x509_cert::der::{Decode, Encode};
 
 use crate::certificate::is_ca;
 use crate::keys::Identity;
-use crate::trust::{Brokers, Clients, Known};
-use crate::version_one::Issuers;
+use crate::trust::{BrokerCertVerifier, ClientVerifier, ExtraTrust};
+use crate::x509_v1::Issuers;
 
 /// Why nothing can be encrypted so.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -83,7 +83,7 @@ pub enum ClientAuth {
 
 /// What a broker shows, and whom it trusts.
 #[derive(Clone, Debug, Default)]
-pub struct ServerSide {
+pub struct ServerTlsOptions {
     /// Who it is. Of several, the one for the name that a client called.
     pub identities: Vec<Identity>,
     /// Whether clients show who they are.
@@ -119,7 +119,7 @@ pub(crate) fn server_verifier(
     trusted: &[CertificateDer<'static>],
     revoked: &[CertificateRevocationListDer<'static>],
     provider: &Arc<CryptoProvider>,
-) -> Result<Brokers, TlsError> {
+) -> Result<BrokerCertVerifier, TlsError> {
     let by_authority = authorities(trusted)?.map(|roots| {
         WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
             .with_crls(revoked.iter().cloned())
@@ -127,7 +127,7 @@ pub(crate) fn server_verifier(
             .build()
             .map(|verifier| verifier as _)
     });
-    Ok(Brokers {
+    Ok(BrokerCertVerifier {
         by_authority: by_authority.transpose().map_err(|error| TlsError::Trust(error.to_string()))?,
         known: known(trusted, revoked, provider),
         checks_names: true,
@@ -138,9 +138,13 @@ fn known(
     trusted: &[CertificateDer<'static>],
     revoked: &[CertificateRevocationListDer<'static>],
     provider: &CryptoProvider,
-) -> Known {
+) -> ExtraTrust {
     let algorithms = provider.signature_verification_algorithms;
-    Known { certificates: trusted.to_vec(), issuers: Issuers::new(trusted, revoked, algorithms), algorithms }
+    ExtraTrust {
+        certificates: trusted.to_vec(),
+        issuers: Issuers::new(trusted, revoked, algorithms),
+        algorithms,
+    }
 }
 
 /// A key with its certificates, checked to fit. rustls would refuse those of X.509 version 1 here, which `openssl x509 -req` makes
@@ -156,8 +160,8 @@ fn certified(identity: &Identity, provider: &CryptoProvider) -> Result<Certified
     Ok(CertifiedKey::new(identity.chain.clone(), key))
 }
 
-impl ServerSide {
-    pub(crate) fn client_verifier(&self, provider: &Arc<CryptoProvider>) -> Result<Clients, TlsError> {
+impl ServerTlsOptions {
+    pub(crate) fn client_verifier(&self, provider: &Arc<CryptoProvider>) -> Result<ClientVerifier, TlsError> {
         let by_authority = authorities(&self.trusted)?.map(|roots| {
             WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
                 .with_crls(self.revoked.iter().cloned())
@@ -166,7 +170,7 @@ impl ServerSide {
         });
         let mut entries = RootCertStore::empty();
         entries.add_parsable_certificates(self.trusted.iter().cloned());
-        Ok(Clients {
+        Ok(ClientVerifier {
             by_authority: by_authority.transpose().map_err(|error| TlsError::Trust(error.to_string()))?,
             is_mandatory: self.client_auth == ClientAuth::Required,
             subjects: entries.subjects(),
@@ -192,7 +196,7 @@ impl ServerSide {
             ClientAuth::None => builder.with_no_client_auth(),
             _ => builder.with_client_cert_verifier(Arc::new(self.client_verifier(&provider)?)),
         };
-        let mut config = builder.with_cert_resolver(Arc::new(ByName(keys)));
+        let mut config = builder.with_cert_resolver(Arc::new(SniResolver(keys)));
         // For `records`.
         config.enable_secret_extraction = true;
         if self.client_auth != ClientAuth::None {
@@ -206,9 +210,9 @@ impl ServerSide {
 
 /// Of several identities, the one for the name that a client called; else the first.
 #[derive(Debug)]
-struct ByName(Vec<Arc<CertifiedKey>>);
+struct SniResolver(Vec<Arc<CertifiedKey>>);
 
-impl ResolvesServerCert for ByName {
+impl ResolvesServerCert for SniResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let called = hello.server_name().and_then(|name| name.to_owned().try_into().ok());
         let fits = |key: &&Arc<CertifiedKey>| {
@@ -223,7 +227,7 @@ impl ResolvesServerCert for ByName {
 
 /// What a client shows, and whom it trusts.
 #[derive(Clone, Debug)]
-pub struct ClientSide {
+pub struct ClientTlsOptions {
     /// Who it is, if it says so.
     pub identity: Option<Identity>,
     /// Authorities whose certificates are trusted, and certificates that are trusted by themselves.
@@ -234,7 +238,7 @@ pub struct ClientSide {
     pub ciphers: Ciphers,
 }
 
-impl ClientSide {
+impl ClientTlsOptions {
     /// What connections are made with.
     ///
     /// # Errors
@@ -243,7 +247,7 @@ impl ClientSide {
         self.build_refusing(&[])
     }
 
-    /// As [`ClientSide::build`], and servers with a certificate in these lists are refused.
+    /// As [`ClientTlsOptions::build`], and servers with a certificate in these lists are refused.
     ///
     /// # Errors
     /// As there.
@@ -252,7 +256,7 @@ impl ClientSide {
         revoked: &[CertificateRevocationListDer<'static>],
     ) -> Result<Arc<ClientConfig>, TlsError> {
         let provider = self.ciphers.provider()?;
-        let verifier = Brokers {
+        let verifier = BrokerCertVerifier {
             checks_names: self.checks_names,
             ..server_verifier(&self.trusted, revoked, &provider)?
         };

@@ -16,23 +16,23 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::certificate::{check_validity, parse};
-use crate::version_one::{Issuers, VersionOne};
+use crate::x509_v1::{Issuers, V1Certificate};
 
 /// What is trusted beside what webpki trusts.
 #[derive(Debug)]
-pub(crate) struct Known {
+pub(crate) struct ExtraTrust {
     /// Certificates that count as they are.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
     pub(crate) issuers: Issuers,
     pub(crate) algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Known {
+impl ExtraTrust {
     /// Whether this one is known, or of version 1; `None` where it is for webpki to say.
     fn judge(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> Option<Result<(), Error>> {
         let is_known = self.certificates.iter().any(|known| known == certificate);
         let signed =
-            if is_known { Ok(()) } else { self.issuers.check_issuer(&VersionOne::read(certificate)?) };
+            if is_known { Ok(()) } else { self.issuers.check_issuer(&V1Certificate::read(certificate)?) };
         Some(signed.and_then(|()| {
             let certificate = parse(certificate)?;
             self.issuers.check_revoked(&certificate)?;
@@ -42,21 +42,21 @@ impl Known {
 }
 
 /// Whom a client trusts.
-pub(crate) struct Brokers {
+pub(crate) struct BrokerCertVerifier {
     /// `None` if the trust store holds no CA.
     pub(crate) by_authority: Option<Arc<dyn ServerCertVerifier>>,
-    pub(crate) known: Known,
+    pub(crate) known: ExtraTrust,
     /// Whether the certificate must be for the name that was called (`ssl.endpoint.identification.algorithm`).
     pub(crate) checks_names: bool,
 }
 
-impl fmt::Debug for Brokers {
+impl fmt::Debug for BrokerCertVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Brokers").field("checks_names", &self.checks_names).finish_non_exhaustive()
     }
 }
 
-impl ServerCertVerifier for Brokers {
+impl ServerCertVerifier for BrokerCertVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -67,7 +67,7 @@ impl ServerCertVerifier for Brokers {
     ) -> Result<ServerCertVerified, Error> {
         if let Some(judged) = self.known.judge(end_entity, now) {
             judged?;
-            match VersionOne::read(end_entity) {
+            match V1Certificate::read(end_entity) {
                 _ if !self.checks_names => {}
                 Some(old) if old.is_for(server_name) => {}
                 Some(_) => return Err(CertificateError::NotValidForName.into()),
@@ -92,7 +92,7 @@ impl ServerCertVerifier for Brokers {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match VersionOne::read(cert) {
+        match V1Certificate::read(cert) {
             Some(old) => self.known.issuers.check_tls12(&old, message, dss),
             None => verify_tls12_signature(message, cert, dss, &self.known.algorithms),
         }
@@ -104,7 +104,7 @@ impl ServerCertVerifier for Brokers {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match VersionOne::read(cert) {
+        match V1Certificate::read(cert) {
             Some(old) => self.known.issuers.check_tls13(&old, message, dss),
             None => verify_tls13_signature(message, cert, dss, &self.known.algorithms),
         }
@@ -116,22 +116,22 @@ impl ServerCertVerifier for Brokers {
 }
 
 /// Whom a broker trusts.
-pub(crate) struct Clients {
+pub(crate) struct ClientVerifier {
     /// `None` if the trust store holds no CA.
     pub(crate) by_authority: Option<Arc<dyn ClientCertVerifier>>,
     pub(crate) is_mandatory: bool,
     /// Subjects of all trust store entries. Clients select their certificate by them.
     pub(crate) subjects: Vec<DistinguishedName>,
-    pub(crate) known: Known,
+    pub(crate) known: ExtraTrust,
 }
 
-impl fmt::Debug for Clients {
+impl fmt::Debug for ClientVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Clients").finish_non_exhaustive()
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn offer_client_auth(&self) -> bool {
         true
     }
@@ -163,7 +163,7 @@ impl ClientCertVerifier for Clients {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match VersionOne::read(cert) {
+        match V1Certificate::read(cert) {
             Some(old) => self.known.issuers.check_tls12(&old, message, dss),
             None => verify_tls12_signature(message, cert, dss, &self.known.algorithms),
         }
@@ -175,7 +175,7 @@ impl ClientCertVerifier for Clients {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match VersionOne::read(cert) {
+        match V1Certificate::read(cert) {
             Some(old) => self.known.issuers.check_tls13(&old, message, dss),
             None => verify_tls13_signature(message, cert, dss, &self.known.algorithms),
         }

@@ -16,11 +16,11 @@ use engine::io::{
 };
 
 use crate::descriptor::Descriptor;
-use crate::faults::{Buggify, CutAt, Fate, LONG_DELAY_EVERY, Lie, Side, delay_us};
+use crate::faults::{Buggify, CrashPoint, IoOutcome, LONG_DELAY_EVERY, SilentFault, StepSide, delay_us};
+use crate::in_flight::InFlightGuard;
 use crate::inode::{Inode, InodeRef, Write};
 pub use crate::memory::{Buf, Chunk};
 use crate::storage::NameError;
-use crate::under_way::UnderWay;
 use crate::world::World;
 
 /// After this long a stalled operation's caller gets a time-out, as in `store`.
@@ -71,14 +71,14 @@ impl SimDisk {
 
     async fn read_into(&self, credit: Credit, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
         let fate = self.begin_read(file, blocks(at, len));
-        if fate == Fate::Stalls {
+        if fate == IoOutcome::Stalls {
             std::mem::forget(credit);
             self.world().sleep(DEADLINE).await;
             return Err(SimDisk::error(DiskOp::Read, &file.name, DiskFault::Timeout, 0));
         }
         self.pass(DiskOp::Read).await;
         let range = at as usize..at as usize + len;
-        if fate == Fate::Eio || !file.inode.borrow().is_readable(range.clone()) {
+        if fate == IoOutcome::Eio || !file.inode.borrow().is_readable(range.clone()) {
             return Err(SimDisk::error(DiskOp::Read, &file.name, DiskFault::Io, EIO));
         }
         let chunk = Chunk::read(credit, file.inode.borrow().read(range));
@@ -110,7 +110,7 @@ impl SimDisk {
     }
 
     /// Counts an operation and decides what becomes of it.
-    fn begin(&self, op: DiskOp) -> Fate {
+    fn begin(&self, op: DiskOp) -> IoOutcome {
         assert_eq!(self.inner.life, self.world().inner.life.get(), "a disk of a life that has ended");
         let number = self.storage(|s| {
             s.counters.ops += 1;
@@ -120,13 +120,13 @@ impl SimDisk {
         let may = faults.eio_ops.is_empty() || faults.eio_ops.contains(&op);
         let draws = |ppm: u32| ppm > 0 && self.world().random(|r| r.chance(ppm));
         let fate = if faults.stall_at.contains(&number) || draws(faults.stall_ppm) {
-            Fate::Stalls
+            IoOutcome::Stalls
         } else if faults.eio_at.contains(&number) || (may && draws(faults.eio_ppm)) {
-            Fate::Eio
+            IoOutcome::Eio
         } else {
-            Fate::Works
+            IoOutcome::Works
         };
-        if fate != Fate::Works {
+        if fate != IoOutcome::Works {
             let now = self.world().now().mono;
             self.storage(|s| (s.counters.faults, s.counters.last_fault) = (s.counters.faults + 1, Some(now)));
         }
@@ -158,16 +158,16 @@ impl SimDisk {
             let place = if bytes > 0 { format!(" {bytes} bytes at {at}") } else { String::new() };
             format!("  disk {step}: {op:?} {file}{place}")
         });
-        self.stop_at(CutAt { step, side: Side::Before }).await;
+        self.stop_at(CrashPoint { step, side: StepSide::Before }).await;
         step
     }
 
     /// It has had its effect: the machine may stop before anybody knows.
     async fn persisted(&self, step: u64) {
-        self.stop_at(CutAt { step, side: Side::After }).await;
+        self.stop_at(CrashPoint { step, side: StepSide::After }).await;
     }
 
-    async fn stop_at(&self, here: CutAt) {
+    async fn stop_at(&self, here: CrashPoint) {
         if self.world().stops_at(here) {
             std::future::pending::<()>().await;
         }
@@ -176,15 +176,15 @@ impl SimDisk {
     /// The start of an operation that either works or fails before it did anything.
     async fn operate(&self, op: DiskOp, file: &FileName) -> DiskResult<()> {
         match self.begin(op) {
-            Fate::Works => {
+            IoOutcome::Works => {
                 self.pass(op).await;
                 Ok(())
             }
-            Fate::Eio => {
+            IoOutcome::Eio => {
                 self.pass(op).await;
                 Err(SimDisk::error(op, file, DiskFault::Io, EIO))
             }
-            Fate::Stalls => {
+            IoOutcome::Stalls => {
                 self.world().sleep(DEADLINE).await;
                 Err(SimDisk::error(op, file, DiskFault::Timeout, 0))
             }
@@ -235,7 +235,7 @@ impl SimDisk {
 impl SimDisk {
     /// These changes of names are durable.
     fn name(&self, changes: &[u64]) {
-        if self.world().inner.faults.borrow().lie != Some(Lie::Names) {
+        if self.world().inner.faults.borrow().lie != Some(SilentFault::Names) {
             self.storage(|s| s.synced(changes));
         }
     }
@@ -337,11 +337,11 @@ impl Disk for SimDisk {
         let mut fate = self.begin(DiskOp::Write);
         if self.world().inner.faults.borrow().stalls_write_of(&file.name) {
             self.storage(|s| s.counters.faults += 1);
-            fate = Fate::Stalls;
+            fate = IoOutcome::Stalls;
         }
         if self.world().inner.faults.borrow().breaks_write_of(&file.name) {
             self.storage(|s| s.counters.faults += 1);
-            fate = Fate::Eio;
+            fate = IoOutcome::Eio;
         }
         let old = file.inode.borrow().len();
         self.grows(DiskOp::Write, &file.name, old, at + chunk.len())?;
@@ -355,15 +355,15 @@ impl Disk for SimDisk {
             let write = Write { at: place, bytes, astray: place != at };
             self.world().inner.under_way.borrow_mut().insert(number, (file.inode.clone(), write));
         }
-        if fate == Fate::Stalls {
+        if fate == IoOutcome::Stalls {
             // Never seen again, and neither is its buffer.
             std::mem::forget(chunk);
             self.world().sleep(DEADLINE).await;
             return Err(SimDisk::error(DiskOp::Write, &file.name, DiskFault::Timeout, 0));
         }
-        let under_way = UnderWay { world: self.world(), number };
+        let under_way = InFlightGuard { world: self.world(), number };
         self.pass(DiskOp::Write).await;
-        if fate == Fate::Eio {
+        if fate == IoOutcome::Eio {
             if self.world().random(|r| r.coin()) {
                 self.world().inner.under_way.borrow_mut().remove(&number);
             }
@@ -585,15 +585,15 @@ impl SimDisk {
         place
     }
 
-    fn begin_read(&self, file: &File, blocks: std::ops::Range<u64>) -> Fate {
+    fn begin_read(&self, file: &File, blocks: std::ops::Range<u64>) -> IoOutcome {
         self.storage(|s| {
             s.counters.reads += 1;
             s.counters.note_file_read(&file.name);
         });
         let fate = self.begin(DiskOp::Read);
-        if fate == Fate::Works && self.world().inner.faults.borrow().breaks_read_of(&file.name, blocks) {
+        if fate == IoOutcome::Works && self.world().inner.faults.borrow().breaks_read_of(&file.name, blocks) {
             self.storage(|s| s.counters.faults += 1);
-            return Fate::Eio;
+            return IoOutcome::Eio;
         }
         fate
     }

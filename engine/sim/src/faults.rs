@@ -9,7 +9,7 @@ use engine::io::{DiskOp, FileName};
 #[derive(Clone, Debug, Default)]
 pub struct Faults {
     /// What the disk says that it did, and did not: whoever leaves that out has the bug that every checker must catch.
-    pub lie: Option<Lie>,
+    pub lie: Option<SilentFault>,
     /// A flush that fails drops all that it should have written, and reads see that: so does a device that
     /// lost its own cache.
     pub drops_cache: bool,
@@ -70,7 +70,7 @@ pub(crate) const LONG_DELAY_EVERY: u64 = 50;
 
 /// What a disk says that it did, and did not.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Lie {
+pub enum SilentFault {
     /// Any flush.
     Flush,
     /// The flush of a journal file.
@@ -87,16 +87,16 @@ pub enum Lie {
     JournalWrite,
 }
 
-impl Lie {
+impl SilentFault {
     /// All of them.
-    pub const ALL: [Lie; 7] = [
-        Lie::Flush,
-        Lie::JournalFlush,
-        Lie::SegmentFlush,
-        Lie::CheckpointFlush,
-        Lie::CleanedFlush,
-        Lie::Names,
-        Lie::JournalWrite,
+    pub const ALL: [SilentFault; 7] = [
+        SilentFault::Flush,
+        SilentFault::JournalFlush,
+        SilentFault::SegmentFlush,
+        SilentFault::CheckpointFlush,
+        SilentFault::CleanedFlush,
+        SilentFault::Names,
+        SilentFault::JournalWrite,
     ];
 }
 
@@ -183,18 +183,18 @@ impl Faults {
     pub(crate) fn lies_of_flush(&self, name: &FileName, alone: bool) -> bool {
         let (name, of_segment) = (name.as_str(), name.as_str().ends_with(".log"));
         match self.lie {
-            Some(Lie::Flush) => true,
-            Some(Lie::JournalFlush) => is_journal(name),
-            Some(Lie::SegmentFlush) => of_segment && alone,
-            Some(Lie::CheckpointFlush) => of_segment && !alone,
-            Some(Lie::CleanedFlush) => name.ends_with(".log.cleaned"),
-            Some(Lie::Names | Lie::JournalWrite) | None => false,
+            Some(SilentFault::Flush) => true,
+            Some(SilentFault::JournalFlush) => is_journal(name),
+            Some(SilentFault::SegmentFlush) => of_segment && alone,
+            Some(SilentFault::CheckpointFlush) => of_segment && !alone,
+            Some(SilentFault::CleanedFlush) => name.ends_with(".log.cleaned"),
+            Some(SilentFault::Names | SilentFault::JournalWrite) | None => false,
         }
     }
 
     /// Whether a write that failed is said to have worked.
     pub(crate) fn lies_of_write(&self, name: &FileName) -> bool {
-        self.lie == Some(Lie::JournalWrite) && is_journal(name.as_str())
+        self.lie == Some(SilentFault::JournalWrite) && is_journal(name.as_str())
     }
 
     /// Whether a write of this file may go astray. What was written to a journal last can no longer be told
@@ -211,7 +211,7 @@ fn is_journal(name: &str) -> bool {
 
 /// What becomes of one operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum IoOutcome {
     Works,
     Eio,
     Stalls,
@@ -219,7 +219,7 @@ pub(crate) enum Fate {
 
 /// One of the two sides of a step that changes the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Side {
+pub enum StepSide {
     /// It has not begun.
     Before,
     /// It has had its effect, and nobody knows.
@@ -229,9 +229,9 @@ pub enum Side {
 /// Where a machine stops by itself: at the n-th step that changes its disk, counted as
 /// [`crate::Counters::persist_steps`] is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct CutAt {
+pub struct CrashPoint {
     /// The step.
     pub step: u64,
     /// Which side of it.
-    pub side: Side,
+    pub side: StepSide,
 }

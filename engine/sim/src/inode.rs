@@ -164,7 +164,7 @@ impl Write {
 
 /// How a page is damaged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Harm {
+pub enum PageCorruption {
     /// One bit changes.
     Bit,
     /// It holds zeros: the disk lost the write.
@@ -175,9 +175,10 @@ pub enum Harm {
     Unreadable,
 }
 
-impl Harm {
+impl PageCorruption {
     /// Every kind.
-    pub const ALL: [Harm; 4] = [Harm::Bit, Harm::Zeros, Harm::Astray, Harm::Unreadable];
+    pub const ALL: [PageCorruption; 4] =
+        [PageCorruption::Bit, PageCorruption::Zeros, PageCorruption::Astray, PageCorruption::Unreadable];
 }
 
 /// One file's contents, whatever its name.
@@ -199,7 +200,7 @@ pub(crate) struct Inode {
 pub(crate) type InodeRef = Rc<RefCell<Inode>>;
 
 /// A write that has not returned.
-pub(crate) type UnderWay = (InodeRef, Write);
+pub(crate) type InFlightWrite = (InodeRef, Write);
 
 impl Inode {
     /// Its length in bytes.
@@ -350,18 +351,18 @@ impl Inode {
     }
 
     /// A page is damaged on the platter; `other` is what belongs to another page.
-    pub(crate) fn harm(&mut self, page: usize, harm: Harm, other: Vec<u8>, random: &mut Random) {
+    pub(crate) fn harm(&mut self, page: usize, harm: PageCorruption, other: Vec<u8>, random: &mut Random) {
         let mut bytes = self.page(page);
         match harm {
-            Harm::Bit => {
+            PageCorruption::Bit => {
                 let set: Vec<usize> = (0..BLOCK).filter(|i| bytes[*i] != 0).collect();
                 if !set.is_empty() {
                     bytes[set[random.index(set.len())]] ^= 1 << random.index(8);
                 }
             }
-            Harm::Zeros => bytes.fill(0),
-            Harm::Astray => bytes = other,
-            Harm::Unreadable => {
+            PageCorruption::Zeros => bytes.fill(0),
+            PageCorruption::Astray => bytes = other,
+            PageCorruption::Unreadable => {
                 self.unreadable.insert(page);
             }
         }
@@ -371,15 +372,15 @@ impl Inode {
     }
 
     /// The power goes.
-    pub(crate) fn crash(&mut self, luck: Luck, random: &mut Random, counters: &mut Counters) {
+    pub(crate) fn crash(&mut self, luck: WriteSurvival, random: &mut Random, counters: &mut Counters) {
         if self.unsure.is_empty() && !self.forgot {
             return;
         }
         let lengths = self.unsure.len();
         let lengths_kept = match luck {
-            Luck::AllLost => 0,
-            Luck::AllKept => lengths,
-            Luck::Mixed => random.index(lengths + 1),
+            WriteSurvival::AllLost => 0,
+            WriteSurvival::AllKept => lengths,
+            WriteSurvival::Mixed => random.index(lengths + 1),
         };
         for (i, (_, change)) in std::mem::take(&mut self.unsure).into_iter().enumerate() {
             match change {
@@ -393,10 +394,10 @@ impl Inode {
                     }
                     // Most writes survive or vanish whole; the rest sector by sector.
                     let whole = match luck {
-                        Luck::AllLost => Some(false),
-                        Luck::AllKept => Some(true),
-                        Luck::Mixed if random.coin() => Some(random.coin()),
-                        Luck::Mixed => None,
+                        WriteSurvival::AllLost => Some(false),
+                        WriteSurvival::AllKept => Some(true),
+                        WriteSurvival::Mixed if random.coin() => Some(random.coin()),
+                        WriteSurvival::Mixed => None,
                     };
                     let (kept, lost) =
                         self.platter.tear(at, bytes, || whole.unwrap_or_else(|| random.coin()));
@@ -422,18 +423,18 @@ fn apply(content: &mut Content, change: &Change) {
 
 /// How kind a power cut is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Luck {
+pub(crate) enum WriteSurvival {
     AllLost,
     AllKept,
     Mixed,
 }
 
-impl Luck {
-    pub(crate) fn draw(random: &mut Random) -> Luck {
+impl WriteSurvival {
+    pub(crate) fn draw(random: &mut Random) -> WriteSurvival {
         match random.index(8) {
-            0 => Luck::AllLost,
-            1 => Luck::AllKept,
-            _ => Luck::Mixed,
+            0 => WriteSurvival::AllLost,
+            1 => WriteSurvival::AllKept,
+            _ => WriteSurvival::Mixed,
         }
     }
 }

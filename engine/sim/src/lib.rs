@@ -27,12 +27,13 @@
 //! A run uses no additional threads, no real clock and no randomness other than its seed. The same seed always
 //! produces the same run, including its crashes and lost writes.
 
-mod belief;
+mod clock_model;
 pub mod contract;
 pub mod crowd;
 mod descriptor;
 pub mod disk;
 pub mod faults;
+mod in_flight;
 mod inode;
 mod memory;
 pub mod network;
@@ -47,13 +48,12 @@ pub mod start;
 pub mod storage;
 mod tamper;
 mod trace;
-mod under_way;
 pub mod universe;
 pub mod world;
 
 pub use disk::SimDisk;
-pub use faults::{Faults, Lie};
-pub use inode::Harm;
+pub use faults::{Faults, SilentFault};
+pub use inode::PageCorruption;
 pub use memory::joined;
 pub use network::Net;
 pub use node::SimNode;

@@ -21,11 +21,11 @@ use std::time::{Duration, Instant};
 use clap::{Parser, ValueEnum};
 use engine::base::Bug;
 use sim::run::cluster::features::{Feature, FeatureOverrides};
-use sim::run::keep::Keep;
+use sim::run::keep::ActSelection;
 use sim::run::plan::Plan;
 use sim::run::search::{cores, search, stop_everywhere, try_plan};
 use sim::run::shrink::{kind, shrink};
-use sim::run::{Planned, broker, cluster, transactions};
+use sim::run::{SimulationPlan, broker, cluster, transactions};
 use tracing_subscriber::fmt::format::Writer;
 
 /// Deterministic crash and fault simulator for Ringlog. The same seed always produces the same run.
@@ -45,7 +45,7 @@ struct Args {
     ///
     /// `calm` disables clock faults and forced rare code paths. `!` lets the recovery after that crash run undisturbed.
     #[arg(long, value_name = "ACTS")]
-    keep: Option<Keep>,
+    keep: Option<ActSelection>,
     /// Inject disk errors, hangs, full disks and corruption
     #[arg(long)]
     rough: bool,
@@ -134,7 +134,7 @@ struct Kind {
 
 impl Kind {
     /// The plan of a seed. Also plants the chosen bug on the calling thread.
-    fn plan(&self, seed: u64) -> Box<dyn Planned> {
+    fn plan(&self, seed: u64) -> Box<dyn SimulationPlan> {
         #[cfg(all(feature = "planted", debug_assertions))]
         engine::base::plant(self.plant);
         if self.quorum {
@@ -346,13 +346,13 @@ fn tell(seed: u64, worlds: &Kind, failure: &str) {
     let acts = plan.acts();
     let flags: String = worlds.flags().map(|flag| format!("{flag} ")).collect();
     let program = std::env::current_exe().expect("a program knows where it is");
-    let replay = |keep: &Keep| {
+    let replay = |keep: &ActSelection| {
         let mut command = Command::new(&program);
         command.args(["--seed", &seed.to_string(), "--keep", &keep.to_string()]).args(worlds.flags());
         command.stderr(Stdio::null());
         command
     };
-    let failed = |keep: &Keep| -> Option<String> {
+    let failed = |keep: &ActSelection| -> Option<String> {
         let output = replay(keep).output().ok()?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         text.lines().find_map(|line| line.strip_prefix("FAILED ")).map(str::to_owned)

@@ -42,13 +42,13 @@ pub struct SimNode {
     /// The broker's cores.
     pub cores: Vec<Rc<Core<SimRuntime>>>,
     jobs: RefCell<Vec<Vec<u64>>>,
-    lines: Rc<Lines>,
+    lines: Rc<ClientChannels>,
 }
 
 /// The open connections, by simulated socket number.
 #[derive(Default)]
-struct Lines {
-    open: RefCell<BTreeMap<u64, Rc<Line>>>,
+struct ClientChannels {
+    open: RefCell<BTreeMap<u64, Rc<ClientChannel>>>,
     last: Cell<u64>,
     /// Whether the broker is shutting down and reads no more requests.
     is_draining: Cell<bool>,
@@ -145,7 +145,7 @@ impl SimNode {
         }
         let cores: Vec<Rc<Core<SimRuntime>>> =
             opened.into_iter().collect::<Result<_, _>>().map_err(|e| e.to_string())?;
-        let lines = Rc::new(Lines::default());
+        let lines = Rc::new(ClientChannels::default());
         for core in &cores {
             let (own, arrivals) = (Rc::downgrade(core), lines.clone());
             core.set_migration_handler(move |moving| {
@@ -193,7 +193,8 @@ impl SimNode {
     pub fn connect(&self, core: usize) -> Connection {
         let number = self.lines.last.get() + 1;
         self.lines.last.set(number);
-        let line = Rc::new(Line { number, lines: Rc::downgrade(&self.lines), ..Line::default() });
+        let line =
+            Rc::new(ClientChannel { number, lines: Rc::downgrade(&self.lines), ..ClientChannel::default() });
         if self.lines.is_draining.get() {
             line.close(CloseReason::Stopping);
             return Connection { line, correlation: 0 };
@@ -207,7 +208,7 @@ impl SimNode {
 
     /// Closes all client connections, as the kernel does when the process exits.
     pub fn hang_up(&self) {
-        let open: Vec<Rc<Line>> = self.lines.open.borrow().values().cloned().collect();
+        let open: Vec<Rc<ClientChannel>> = self.lines.open.borrow().values().cloned().collect();
         open.iter().for_each(|line| line.close(CloseReason::Stopping));
     }
 
@@ -243,9 +244,9 @@ async fn carry(world: World, from: Rc<Core<SimRuntime>>, to: Rc<Core<SimRuntime>
 
 /// Both directions of a client connection.
 #[derive(Default)]
-struct Line {
+struct ClientChannel {
     number: u64,
-    lines: Weak<Lines>,
+    lines: Weak<ClientChannels>,
     /// Frames without their length.
     requests: RefCell<VecDeque<Vec<u8>>>,
     request_added: Signal,
@@ -254,7 +255,7 @@ struct Line {
     closed: Cell<Option<CloseReason>>,
 }
 
-impl Line {
+impl ClientChannel {
     async fn request(&self) -> Option<Vec<u8>> {
         loop {
             let request_added = self.request_added.wait();
@@ -281,12 +282,12 @@ impl Line {
 }
 
 /// The broker's end of a connection, which drains the outbox.
-struct Socketed {
+struct CoreSocket {
     out: Weak<Outgoing>,
-    line: Rc<Line>,
+    line: Rc<ClientChannel>,
 }
 
-impl OutboxSocket for Socketed {
+impl OutboxSocket for CoreSocket {
     fn flush(self: Rc<Self>) {
         let Some(out) = self.out.upgrade().filter(|_| self.line.closed.get().is_none()) else { return };
         let mut responses = self.line.responses.borrow_mut();
@@ -311,12 +312,12 @@ impl OutboxSocket for Socketed {
 }
 
 /// Serves a connection on one core until it closes or migrates.
-async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<Line>, client: Client) {
+async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<ClientChannel>, client: Client) {
     let handler = RequestHandler::new(core.clone());
     let mut session = handler.open(client.clone());
     let out = Rc::new(Outgoing::new(core.buffers.clone()));
-    let link = Rc::new(Socketed { out: Rc::downgrade(&out), line: line.clone() });
-    let weak: Weak<Socketed> = Rc::downgrade(&link);
+    let link = Rc::new(CoreSocket { out: Rc::downgrade(&out), line: line.clone() });
+    let weak: Weak<CoreSocket> = Rc::downgrade(&link);
     out.attach(weak);
     while let Some(frame) = line.request().await {
         out.set_arrived(core.monotonic());
@@ -350,7 +351,7 @@ async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<Line>, client: Client) {
 
 /// A client's end of a connection.
 pub struct Connection {
-    line: Rc<Line>,
+    line: Rc<ClientChannel>,
     correlation: i32,
 }
 

@@ -22,17 +22,17 @@ const SITES: usize = Site::ALL.len();
 
 /// How often each site fired, in one world or in many.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Fired([u64; SITES]);
+pub struct SiteCounts([u64; SITES]);
 
-impl Default for Fired {
-    fn default() -> Fired {
-        Fired([0; SITES])
+impl Default for SiteCounts {
+    fn default() -> SiteCounts {
+        SiteCounts([0; SITES])
     }
 }
 
-impl Fired {
+impl SiteCounts {
     /// Adds what fired in another world.
-    pub fn add(&mut self, other: &Fired) {
+    pub fn add(&mut self, other: &SiteCounts) {
         self.0.iter_mut().zip(other.0).for_each(|(n, more)| *n += more);
     }
 
@@ -48,7 +48,7 @@ impl Fired {
     }
 }
 
-impl fmt::Display for Fired {
+impl fmt::Display for SiteCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words: Vec<String> = self.counts().map(|(site, n)| format!("{n} {site:?}")).collect();
         f.write_str(&words.join(" · "))
@@ -83,9 +83,9 @@ impl Sites {
     }
 
     /// Lets the sites decide for this thread's engine while `world` runs.
-    pub(crate) fn run<T>(self, world: impl FnOnce() -> T) -> (T, Fired) {
-        let fired = Rc::new(RefCell::new(Fired::default()));
-        let _deciding = Deciding::begin(self, fired.clone());
+    pub(crate) fn run<T>(self, world: impl FnOnce() -> T) -> (T, SiteCounts) {
+        let fired = Rc::new(RefCell::new(SiteCounts::default()));
+        let _deciding = BuggifyGuard::begin(self, fired.clone());
         let result = world();
         let fired = *fired.borrow();
         (result, fired)
@@ -93,11 +93,11 @@ impl Sites {
 }
 
 /// Nobody decides any more when it goes, also where an assertion ended the world.
-struct Deciding;
+struct BuggifyGuard;
 
 #[cfg(feature = "buggify")]
-impl Deciding {
-    fn begin(mut sites: Sites, fired: Rc<RefCell<Fired>>) -> Deciding {
+impl BuggifyGuard {
+    fn begin(mut sites: Sites, fired: Rc<RefCell<SiteCounts>>) -> BuggifyGuard {
         engine::base::decide(Some(Box::new(move |site| {
             let number = site as usize;
             let fires = sites
@@ -109,12 +109,12 @@ impl Deciding {
             fired.borrow_mut().0[number] += u64::from(fires);
             fires
         })));
-        Deciding
+        BuggifyGuard
     }
 }
 
 #[cfg(feature = "buggify")]
-impl Drop for Deciding {
+impl Drop for BuggifyGuard {
     fn drop(&mut self) {
         engine::base::decide(None);
     }

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use engine::base::Instant;
 use engine::io::{BLOCK, DirEntry, FileName, Open};
 
-use crate::inode::{Harm, InodeRef, Luck, UnderWay};
+use crate::inode::{InFlightWrite, InodeRef, PageCorruption, WriteSurvival};
 use crate::random::Random;
 
 /// What was done to a machine's disk, and what it did to us.
@@ -117,7 +117,7 @@ impl NameChange {
 }
 
 #[derive(Debug)]
-struct UnsureName {
+struct UnsyncedNameChange {
     number: u64,
     /// The directory whose sync makes it sure.
     dir: u64,
@@ -147,7 +147,7 @@ fn kind_of(name: &str) -> &str {
 pub(crate) struct Storage {
     seen: Tree,
     platter: Tree,
-    unsure: Vec<UnsureName>,
+    unsure: Vec<UnsyncedNameChange>,
     next: u64,
     pub(crate) counters: Counters,
 }
@@ -191,7 +191,7 @@ impl Storage {
     fn change(&mut self, dir: u64, change: NameChange) -> u64 {
         apply_name(&mut self.seen, &change);
         let number = self.number();
-        self.unsure.push(UnsureName { number, dir, synced: false, with_earlier: false, change });
+        self.unsure.push(UnsyncedNameChange { number, dir, synced: false, with_earlier: false, change });
         number
     }
 
@@ -247,7 +247,7 @@ impl Storage {
             match self.seen.get(name.as_str()) {
                 Some(Node::File(_)) => return Err(NameError::IsDir),
                 Some(Node::Dir(_)) => {
-                    let put = |u: &&UnsureName| matches!(&u.change, NameChange::Put { path, .. } if path == name.as_str());
+                    let put = |u: &&UnsyncedNameChange| matches!(&u.change, NameChange::Put { path, .. } if path == name.as_str());
                     numbers.extend(self.unsure.iter().rev().find(put).map(|u| u.number));
                 }
                 None => {
@@ -357,7 +357,13 @@ impl Storage {
     }
 
     /// A page of a file is damaged on the platter. False if there is nothing to damage.
-    pub(crate) fn harm(&mut self, name: &str, page: usize, harm: Harm, random: &mut Random) -> bool {
+    pub(crate) fn harm(
+        &mut self,
+        name: &str,
+        page: usize,
+        harm: PageCorruption,
+        random: &mut Random,
+    ) -> bool {
         let files = self.files(|other| kind_of(other) == kind_of(name));
         let Some((_, inode)) = files.iter().find(|(other, _)| other == name) else { return false };
         let mut others = Vec::new();
@@ -390,17 +396,17 @@ impl Storage {
     }
 
     /// The power goes. `under_way` are the writes that had not returned.
-    pub(crate) fn crash(&mut self, under_way: Vec<UnderWay>, random: &mut Random) {
+    pub(crate) fn crash(&mut self, under_way: Vec<InFlightWrite>, random: &mut Random) {
         self.counters.crashes += 1;
-        let luck = Luck::draw(random);
+        let luck = WriteSurvival::draw(random);
         for (inode, write) in under_way {
             inode.borrow_mut().write_under_way(write);
         }
         for i in (0..self.unsure.len()).rev() {
             let survives = match luck {
-                Luck::AllLost => false,
-                Luck::AllKept => true,
-                Luck::Mixed => random.coin(),
+                WriteSurvival::AllLost => false,
+                WriteSurvival::AllKept => true,
+                WriteSurvival::Mixed => random.coin(),
             };
             if survives || self.unsure[i].synced {
                 self.keep_with_earlier(i);

@@ -14,10 +14,10 @@ use std::time::Duration;
 use engine::base::{Instant, Now, Signal, WallMs};
 use engine::io::FileName;
 
-use crate::belief::Belief;
+use crate::clock_model::ClockModel;
 use crate::disk::SimDisk;
-use crate::faults::{CutAt, Faults};
-use crate::inode::{Harm, UnderWay};
+use crate::faults::{CrashPoint, Faults};
+use crate::inode::{InFlightWrite, PageCorruption};
 use crate::random::Random;
 use crate::storage::{Counters, Storage};
 use crate::trace::Trace;
@@ -47,16 +47,16 @@ pub(crate) struct Inner {
     random: RefCell<Random>,
     pub(crate) storage: RefCell<Storage>,
     pub(crate) faults: RefCell<Faults>,
-    pub(crate) under_way: RefCell<BTreeMap<u64, UnderWay>>,
+    pub(crate) under_way: RefCell<BTreeMap<u64, InFlightWrite>>,
     /// Rises with every crash: what belongs to an older life is void.
     pub(crate) life: Cell<u64>,
-    cut_at: Cell<Option<CutAt>>,
+    cut_at: Cell<Option<CrashPoint>>,
     /// It stopped there.
     is_cut: Cell<bool>,
     /// What the wall clock says beyond the time that passed, ms.
     wall_ahead_ms: Cell<i64>,
     /// What this life believes of its clock.
-    pub(crate) belief: Cell<Belief>,
+    pub(crate) belief: Cell<ClockModel>,
     /// How much faster the wall clock runs, in a million.
     drift_ppm: Cell<i64>,
     trace: Trace,
@@ -153,7 +153,7 @@ impl World {
             cut_at: Cell::new(None),
             is_cut: Cell::new(false),
             wall_ahead_ms: Cell::new(0),
-            belief: Cell::new(Belief::of(WALL_AT_START)),
+            belief: Cell::new(ClockModel::of(WALL_AT_START)),
             drift_ppm: Cell::new(0),
             trace: Trace::new(),
             checks: RefCell::default(),
@@ -250,7 +250,7 @@ impl World {
     }
 
     /// The machine stops at that step, if it comes there: what it does then is never heard of.
-    pub fn cut_at(&self, cut: Option<CutAt>) {
+    pub fn cut_at(&self, cut: Option<CrashPoint>) {
         self.inner.cut_at.set(cut);
     }
 
@@ -260,7 +260,7 @@ impl World {
         self.inner.is_cut.get()
     }
 
-    pub(crate) fn stops_at(&self, here: CutAt) -> bool {
+    pub(crate) fn stops_at(&self, here: CrashPoint) -> bool {
         let stops = self.inner.cut_at.get() == Some(here);
         self.inner.is_cut.set(self.inner.is_cut.get() || stops);
         stops
@@ -280,7 +280,7 @@ impl World {
     }
 
     /// A page of a file is damaged on the platter. False if there is nothing to damage.
-    pub fn harm(&self, name: &str, page: usize, harm: Harm) -> bool {
+    pub fn harm(&self, name: &str, page: usize, harm: PageCorruption) -> bool {
         let mut random = self.random(Random::split);
         self.inner.storage.borrow_mut().harm(name, page, harm, &mut random)
     }
@@ -340,8 +340,8 @@ impl World {
     }
 
     /// Starts a task whose value others can wait for.
-    pub fn start<T: 'static>(&self, task: impl Future<Output = T> + 'static) -> Running<T> {
-        let running = Running { value: Rc::default() };
+    pub fn start<T: 'static>(&self, task: impl Future<Output = T> + 'static) -> TaskHandle<T> {
+        let running = TaskHandle { value: Rc::default() };
         let value = running.value.clone();
         self.spawn(async move {
             let result = task.await;
@@ -501,11 +501,11 @@ impl World {
 }
 
 /// A task's value, once it has one.
-pub struct Running<T> {
+pub struct TaskHandle<T> {
     value: Rc<(RefCell<Option<T>>, Signal)>,
 }
 
-impl<T> Running<T> {
+impl<T> TaskHandle<T> {
     /// Waits for it.
     pub async fn join(self) -> T {
         loop {

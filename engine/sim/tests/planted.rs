@@ -17,7 +17,7 @@ use sim::quorum;
 use sim::run::cluster::features::{Feature, FeatureOverrides};
 use sim::run::plan::Plan;
 use sim::run::search::cores;
-use sim::run::{Planned, broker, cluster, transactions};
+use sim::run::{SimulationPlan, broker, cluster, transactions};
 
 use lies::{BASES, SEEDS_MAX};
 
@@ -80,7 +80,7 @@ fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
 }
 
 /// Damage is taken for something else only where there is some, and groups are those of whole brokers.
-fn plan(bug: Bug, seed: u64) -> Box<dyn Planned> {
+fn plan(bug: Bug, seed: u64) -> Box<dyn SimulationPlan> {
     if let Some(features) = cluster_features(bug) {
         return Box::new(cluster::plan::Plan::with(seed, &FeatureOverrides::only(features)));
     }

@@ -83,17 +83,17 @@ sites! {
 
 /// Says whether the engine goes the rare way at a site, each time that it comes there.
 #[cfg(feature = "buggify")]
-pub type Decide = Box<dyn FnMut(Site) -> bool>;
+pub type BuggifyHook = Box<dyn FnMut(Site) -> bool>;
 
 #[cfg(feature = "buggify")]
 thread_local! {
-    static DECIDE: std::cell::RefCell<Option<Decide>> = const { std::cell::RefCell::new(None) };
+    static DECIDE: std::cell::RefCell<Option<BuggifyHook>> = const { std::cell::RefCell::new(None) };
 }
 
 /// Has somebody decide for this thread's engine, or nobody: then it never goes the rare way. Gives who did
 /// before.
 #[cfg(feature = "buggify")]
-pub fn decide(by: Option<Decide>) -> Option<Decide> {
+pub fn decide(by: Option<BuggifyHook>) -> Option<BuggifyHook> {
     DECIDE.replace(by)
 }
 

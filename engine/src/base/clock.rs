@@ -34,7 +34,7 @@ const WANDER_MS: i64 = 600_000;
 
 /// What is written down, so that a restart sees a jump too.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct RememberedTime {
+pub struct PersistedTime {
     /// The time that was believed.
     pub believed: WallMs,
     /// Whether that was not what the clock said.
@@ -43,7 +43,7 @@ pub struct RememberedTime {
 
 /// What changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ClockNews {
+pub enum ClockEvent {
     /// The wall clock has jumped, and is not believed.
     Held {
         /// How far ahead it is.
@@ -92,7 +92,7 @@ pub struct ClockGuard {
 impl ClockGuard {
     /// Begins at a start. `synchronised` says whether something outside keeps the wall clock right.
     #[must_use]
-    pub fn start(now: Now, remembered: Option<RememberedTime>, synchronised: bool) -> ClockGuard {
+    pub fn start(now: Now, remembered: Option<PersistedTime>, synchronised: bool) -> ClockGuard {
         let mut guard = ClockGuard {
             anchor: 0,
             distance: 0,
@@ -115,7 +115,7 @@ impl ClockGuard {
 
     /// Looks at both clocks. `asleep` is how long the machine has slept since the start: the monotonic clock
     /// does not count that, and it is time all the same. Call it every few seconds at least.
-    pub fn observe(&mut self, now: Now, asleep: Duration) -> Option<ClockNews> {
+    pub fn observe(&mut self, now: Now, asleep: Duration) -> Option<ClockEvent> {
         self.asleep = asleep;
         let distance = self.distance_at(now);
         if distance.saturating_sub(self.distance).saturating_abs() > WANDER_MS {
@@ -127,9 +127,9 @@ impl ClockGuard {
         }
         let held = self.is_jump(distance);
         match (std::mem::replace(&mut self.held, held), held) {
-            (false, true) => Some(ClockNews::Held { ahead_ms: distance.saturating_sub(self.anchor) }),
-            (true, false) if steady => Some(ClockNews::Steady),
-            (true, false) => Some(ClockNews::Back),
+            (false, true) => Some(ClockEvent::Held { ahead_ms: distance.saturating_sub(self.anchor) }),
+            (true, false) if steady => Some(ClockEvent::Steady),
+            (true, false) => Some(ClockEvent::Back),
             _ => None,
         }
     }
@@ -165,8 +165,8 @@ impl ClockGuard {
 
     /// What to write down.
     #[must_use]
-    pub fn remembered(&self, now: Now) -> RememberedTime {
-        RememberedTime { believed: self.believed(now), held: self.is_jump(self.distance_at(now)) }
+    pub fn remembered(&self, now: Now) -> PersistedTime {
+        PersistedTime { believed: self.believed(now), held: self.is_jump(self.distance_at(now)) }
     }
 
     /// How it stands.
@@ -219,7 +219,7 @@ mod tests {
         ClockGuard::start(at(0, 0), None, true)
     }
 
-    fn observe(guard: &mut ClockGuard, now: Now) -> Option<ClockNews> {
+    fn observe(guard: &mut ClockGuard, now: Now) -> Option<ClockEvent> {
         guard.observe(now, Duration::ZERO)
     }
 
@@ -230,7 +230,7 @@ mod tests {
         assert_eq!(clock.believed(at(MINUTE, HOUR)), at(MINUTE, HOUR).wall);
         let jumped = at(2 * MINUTE, HOUR + 1);
         assert_eq!(clock.believed(jumped), at(2 * MINUTE, 0).wall, "before anybody looked");
-        assert_eq!(observe(&mut clock, jumped), Some(ClockNews::Held { ahead_ms: HOUR + 1 }));
+        assert_eq!(observe(&mut clock, jumped), Some(ClockEvent::Held { ahead_ms: HOUR + 1 }));
         assert_eq!(observe(&mut clock, jumped), None, "it is told once");
         // What is believed goes on.
         assert_eq!(clock.believed(at(HOUR, DAY)), at(HOUR, 0).wall);
@@ -250,13 +250,13 @@ mod tests {
         assert_eq!(observe(&mut accepted, at(HOUR, 9 * DAY)), None);
 
         let mut back = held;
-        assert_eq!(observe(&mut back, at(HOUR, MINUTE)), Some(ClockNews::Back));
+        assert_eq!(observe(&mut back, at(HOUR, MINUTE)), Some(ClockEvent::Back));
         assert_eq!(back.believed(at(HOUR, MINUTE)), at(HOUR, MINUTE).wall);
 
         let mut steady = held;
         assert_eq!(observe(&mut steady, at(DAY, 9 * DAY)), None);
         assert_eq!(steady.report(at(DAY, 9 * DAY)).steady_in_ms, MINUTE as u64);
-        assert_eq!(observe(&mut steady, at(DAY + MINUTE, 9 * DAY)), Some(ClockNews::Steady));
+        assert_eq!(observe(&mut steady, at(DAY + MINUTE, 9 * DAY)), Some(ClockEvent::Steady));
         assert_eq!(steady.believed(at(DAY + MINUTE, 9 * DAY)), at(DAY + MINUTE, 9 * DAY).wall);
 
         let mut restless = held;
@@ -276,7 +276,7 @@ mod tests {
         for hour in 3..=28 {
             observe(&mut clock, at(hour * HOUR, -5 * DAY));
         }
-        assert!(matches!(observe(&mut clock, at(29 * HOUR, 0)), Some(ClockNews::Held { .. })));
+        assert!(matches!(observe(&mut clock, at(29 * HOUR, 0)), Some(ClockEvent::Held { .. })));
     }
 
     #[test]
@@ -285,12 +285,12 @@ mod tests {
         let slept = Duration::from_millis(8 * HOUR as u64);
         assert_eq!(clock.observe(at(HOUR, 8 * HOUR), slept), None);
         assert_eq!(clock.believed(at(HOUR, 8 * HOUR)), at(HOUR, 8 * HOUR).wall);
-        assert!(matches!(clock.observe(at(HOUR, 10 * HOUR), slept), Some(ClockNews::Held { .. })));
+        assert!(matches!(clock.observe(at(HOUR, 10 * HOUR), slept), Some(ClockEvent::Held { .. })));
     }
 
     #[test]
     fn a_start_believes_a_synchronised_clock_and_another_for_an_hour() {
-        let before = |held| Some(RememberedTime { believed: WallMs(T0), held });
+        let before = |held| Some(PersistedTime { believed: WallMs(T0), held });
         let held_at = |remembered, synchronised, ahead| {
             let now = at(0, ahead);
             let mut clock = ClockGuard::start(now, remembered, synchronised);
@@ -316,7 +316,7 @@ mod tests {
 
     #[test]
     fn a_downtime_is_believed_once_somebody_synchronises_the_clock_and_another_jump_is_not() {
-        let before = |held| Some(RememberedTime { believed: WallMs(T0), held });
+        let before = |held| Some(PersistedTime { believed: WallMs(T0), held });
         for (remembered, first, ends) in [
             (before(false), 9 * DAY, true),
             // A board without a battery, whose clock is set a minute later.
@@ -336,7 +336,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_begins_in_the_past_and_is_then_set_right_has_not_jumped() {
-        let before = RememberedTime { believed: WallMs(T0), held: false };
+        let before = PersistedTime { believed: WallMs(T0), held: false };
         let mut clock = ClockGuard::start(at(0, -19_000 * DAY), Some(before), false);
         assert_eq!(observe(&mut clock, at(MINUTE, -19_000 * DAY)), None);
         assert_eq!(observe(&mut clock, at(2 * MINUTE, HOUR)), None);

@@ -9,17 +9,17 @@ mod clock;
 mod ids;
 mod log_limiter;
 mod planted;
-mod present;
 mod shared_map;
 mod signal;
 mod time;
+mod time_estimate;
 mod token;
-mod unended;
+mod txn_verification;
 
 #[cfg(feature = "buggify")]
-pub use buggify::{Decide, decide};
+pub use buggify::{BuggifyHook, decide};
 pub use buggify::{HAS_SITES, Site, buggify};
-pub use clock::{ClockGuard, ClockNews, ClockReport, JUMP_MS, RememberedTime, STEADY};
+pub use clock::{ClockEvent, ClockGuard, ClockReport, JUMP_MS, PersistedTime, STEADY};
 pub use ids::{
     CoreId, LeaderEpoch, NodeId, Offset, PartitionKey, ProducerEpoch, ProducerId, TopicId, VoterId,
 };
@@ -27,9 +27,9 @@ pub use log_limiter::LogRateLimiter;
 #[cfg(all(feature = "planted", debug_assertions))]
 pub use planted::plant;
 pub use planted::{Bug, planted};
-pub use present::{FIRST_DAY, KnownTime, OFF_MAX, Present, is_unset};
 pub use shared_map::SharedMap;
 pub use signal::{Signal, Wait};
 pub use time::{Instant, Now, WallMs};
+pub use time_estimate::{FIRST_DAY, KnownTime, OFF_MAX, TimeEstimate, is_unset};
 pub use token::{AppendId, Token};
-pub use unended::Verification;
+pub use txn_verification::Verification;

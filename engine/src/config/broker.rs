@@ -11,14 +11,14 @@ use super::alter::{self, AlterOp};
 use super::cleaner::CleanerSettings;
 use super::connection_limits::{self, ListenerConnectionLimits};
 use super::def::{ConfigError, Def, Kind, Support, list_items};
-use super::describe::{Described, DescribedSynonym, Source};
-use super::given::{Defaults, Given, Layer, Origin};
+use super::describe::{DescribedSetting, DescribedSynonym, Source};
 use super::group::{Assignor, ConsumerGroupSettings, GroupSettings, Migration};
 use super::interbroker_security;
+use super::layers::{ConfiguredValue, Defaults, Layer, Origin};
 use super::listener::{self, Listener};
 use super::liveness::{self, LivenessSettings};
 use super::peers::{self, PeerSettings, PeerSources};
-use super::security::{SecuritySettings, Store};
+use super::security::{SecuritySettings, StoreSource};
 use super::security_values;
 use super::tables;
 use super::topic::{self, TopicSettings};
@@ -37,7 +37,7 @@ const UNKNOWN_MAX: usize = 1000;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BrokerSettings {
     /// Every value that was set, strongest origin first.
-    given: BTreeMap<&'static str, Vec<Given>>,
+    given: BTreeMap<&'static str, Vec<ConfiguredValue>>,
     /// Names that were set while brokers ran and that nobody knows here: for a plug-in or for the next version.
     unknown: BTreeMap<String, Origin>,
     /// This machine's host name; empty if unknown.
@@ -118,7 +118,7 @@ impl Default for BrokerSettings {
 }
 
 impl Defaults for BrokerSettings {
-    fn given(&self, name: &str) -> Option<Given> {
+    fn given(&self, name: &str) -> Option<ConfiguredValue> {
         BrokerSettings::given(self, name)
     }
 }
@@ -138,7 +138,7 @@ impl BrokerSettings {
     /// # Errors
     /// As [`BrokerSettings::parse`].
     pub fn parse_on_host(layers: &[Layer], host_name: &str) -> Result<BrokerSettings, ConfigError> {
-        let mut given: BTreeMap<&'static str, Vec<Given>> = BTreeMap::new();
+        let mut given: BTreeMap<&'static str, Vec<ConfiguredValue>> = BTreeMap::new();
         let mut of_listeners = BTreeMap::new();
         for layer in layers {
             for (name, value) in &layer.values {
@@ -156,7 +156,7 @@ impl BrokerSettings {
                     Some(main) => main,
                 };
                 // Of two layers with the same origin, the later one wins.
-                given.entry(name).or_default().insert(0, Given { value, origin: layer.origin });
+                given.entry(name).or_default().insert(0, ConfiguredValue { value, origin: layer.origin });
             }
         }
         BrokerSettings::resolve(given, BTreeMap::new(), &of_listeners, None, host_name)
@@ -184,7 +184,7 @@ impl BrokerSettings {
                     continue;
                 };
                 def.check(value)?;
-                given.entry(def.name).or_default().push(Given { value: value.clone(), origin });
+                given.entry(def.name).or_default().push(ConfiguredValue { value: value.clone(), origin });
             }
         }
         given.retain(|_, list| !list.is_empty());
@@ -270,7 +270,7 @@ impl BrokerSettings {
 
     /// The value in force under Kafka's name and where it comes from; `None` where it is null.
     #[must_use]
-    pub fn given(&self, name: &str) -> Option<Given> {
+    pub fn given(&self, name: &str) -> Option<ConfiguredValue> {
         let def = match def(name)? {
             Def { other_name_of: Some(main), .. } => def(main)?,
             def => def,
@@ -278,14 +278,15 @@ impl BrokerSettings {
         if let Some(given) = self.given.get(def.name).and_then(|list| list.first()) {
             return Some(given.clone());
         }
-        def.default.map(|value| Given { value: value.to_owned(), origin: Origin::Default })
+        def.default.map(|value| ConfiguredValue { value: value.to_owned(), origin: Origin::Default })
     }
 
     /// The settings that were given at the start, differ from their defaults and change nothing here.
     #[must_use]
     pub fn without_effect(&self) -> Vec<&'static str> {
-        let at_start = |list: &[Given]| list.iter().find(|g| g.origin < Origin::DynamicDefault).cloned();
-        let asks = |(name, list): (&&'static str, &Vec<Given>)| {
+        let at_start =
+            |list: &[ConfiguredValue]| list.iter().find(|g| g.origin < Origin::DynamicDefault).cloned();
+        let asks = |(name, list): (&&'static str, &Vec<ConfiguredValue>)| {
             let def = def(name)?;
             let given = at_start(list)?;
             let is_unused = [peers::VOTERS, peers::BOOTSTRAP].contains(&def.name) && self.peers.is_none();
@@ -304,10 +305,11 @@ impl BrokerSettings {
 
     /// Every setting with its value and where that comes from, by name.
     #[must_use]
-    pub fn describe(&self) -> Vec<Described> {
+    pub fn describe(&self) -> Vec<DescribedSetting> {
         let known = defs().iter().map(|def| {
             let main = def.other_name_of.unwrap_or(def.name);
-            let default = def.default.map(|value| Given { value: value.to_owned(), origin: Origin::Default });
+            let default =
+                def.default.map(|value| ConfiguredValue { value: value.to_owned(), origin: Origin::Default });
             let set = self.given.get(main).into_iter().flatten().cloned();
             let synonyms: Vec<DescribedSynonym> = set
                 .chain(default)
@@ -315,10 +317,10 @@ impl BrokerSettings {
                 .collect();
             let given = self.given(def.name);
             let source = given.as_ref().map_or(Origin::Default, |g| g.origin).into();
-            Described::of(def, given.map(|g| g.value), source, !def.dynamic, synonyms)
+            DescribedSetting::of(def, given.map(|g| g.value), source, !def.dynamic, synonyms)
         });
         // Nobody knows whether such a value is a secret.
-        let unknown = self.unknown.iter().map(|(name, &origin)| Described {
+        let unknown = self.unknown.iter().map(|(name, &origin)| DescribedSetting {
             name: Cow::Owned(name.clone()),
             value: None,
             source: Source::from(origin),
@@ -358,12 +360,12 @@ impl BrokerSettings {
                 "ssl.truststore.location" => tls.trusted.as_ref(),
                 _ => None,
             });
-            matches!((store, op), (Some(Store::File { path, .. }), AlterOp::Set(value)) if path == value)
+            matches!((store, op), (Some(StoreSource::File { path, .. }), AlterOp::Set(value)) if path == value)
         })
     }
 
     fn resolve(
-        mut given: BTreeMap<&'static str, Vec<Given>>,
+        mut given: BTreeMap<&'static str, Vec<ConfiguredValue>>,
         unknown: BTreeMap<String, Origin>,
         of_listeners: &BTreeMap<String, String>,
         security: Option<Arc<SecuritySettings>>,

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::def::{Def, Support, ValueType};
-use super::given::Origin;
+use super::layers::Origin;
 
 /// Where a value comes from, with Kafka's number for it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,7 +47,7 @@ pub struct DescribedSynonym {
 
 /// One setting, described.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Described {
+pub struct DescribedSetting {
     /// Kafka's name.
     pub name: Cow<'static, str>,
     /// The value in force; `None` is null, or not to be shown.
@@ -66,18 +66,18 @@ pub struct Described {
     pub documentation: String,
 }
 
-impl Described {
+impl DescribedSetting {
     pub(super) fn of(
         def: &'static Def,
         value: Option<String>,
         source: Source,
         read_only: bool,
         mut synonyms: Vec<DescribedSynonym>,
-    ) -> Described {
+    ) -> DescribedSetting {
         let sensitive = def.is_sensitive();
         let told = |value: Option<String>| value.filter(|_| !sensitive).map(|v| def.kind.spelled(&v));
         synonyms.iter_mut().for_each(|s| s.value = told(s.value.take()));
-        Described {
+        DescribedSetting {
             name: Cow::Borrowed(def.name),
             value: told(value),
             source,

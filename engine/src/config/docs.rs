@@ -5,7 +5,7 @@ use std::fmt::{self, Write};
 
 use super::def::{Def, Support};
 use super::describe::documentation;
-use super::{broker, own_group, topic};
+use super::{broker, group_overrides, topic};
 
 const INTRO: &str = "\
 # Settings
@@ -64,7 +64,7 @@ fn write(out: &mut String) -> fmt::Result {
     let is_ours = |def: &&Def| ours.iter().any(|own| own.name == def.name);
     let kafka: Vec<&Def> = broker::defs().iter().copied().filter(|def| !is_ours(def)).collect();
     let topics: Vec<&Def> = topic::DEFS.iter().collect();
-    let groups: Vec<&Def> = own_group::DEFS.iter().collect();
+    let groups: Vec<&Def> = group_overrides::DEFS.iter().collect();
     let dynamic = ("Dynamic", |def: &Def| if def.dynamic { "yes".to_owned() } else { String::new() });
     let inherited = ("Inherits from", |def: &Def| {
         def.synonyms.iter().map(|s| format!("`{}`", s.name)).collect::<Vec<_>>().join(", ")

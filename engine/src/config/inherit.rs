@@ -1,8 +1,8 @@
 //! How a topic's or a group's setting gets its value: its own, the broker's under another name, Kafka's.
 
 use super::def::Def;
-use super::describe::{Described, DescribedSynonym, Source};
-use super::given::{Defaults, Origin};
+use super::describe::{DescribedSetting, DescribedSynonym, Source};
+use super::layers::{Defaults, Origin};
 
 /// What a topic or group without an override has: the value, and the broker setting that gave it.
 pub(super) fn inherited(def: &Def, broker: &dyn Defaults) -> (String, Option<&'static str>) {
@@ -28,7 +28,7 @@ pub(super) fn describe_one(
     set: Option<&String>,
     own: Source,
     broker: &dyn Defaults,
-) -> Described {
+) -> DescribedSetting {
     let mut synonyms = Vec::new();
     if let Some(value) = set {
         synonyms.push(DescribedSynonym { name: def.name, value: Some(value.clone()), source: own });
@@ -50,5 +50,5 @@ pub(super) fn describe_one(
             (def.default.is_some().then_some(value), source.unwrap_or(Source::Default))
         }
     };
-    Described::of(def, value, from, false, synonyms)
+    DescribedSetting::of(def, value, from, false, synonyms)
 }

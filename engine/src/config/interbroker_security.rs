@@ -3,7 +3,7 @@
 //! Replication and the metadata quorum share one port with its own settings, so Kafka's listeners do not protect it.
 
 use super::def::{ConfigError, list_items};
-use super::given::Defaults;
+use super::layers::Defaults;
 use super::security::{Protocol, SecuritySettings};
 use super::security_values::listener_protocol;
 

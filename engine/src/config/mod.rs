@@ -24,17 +24,17 @@ mod def;
 mod describe;
 pub mod docs;
 pub mod exposure;
-mod given;
 mod group;
 mod group_defs;
+pub mod group_overrides;
+mod ignored_defs;
 mod inherit;
 mod interbroker_security;
-mod kept_defs;
+mod layers;
 mod listener;
 mod liveness;
-pub mod own_group;
 mod peers;
-mod promised_defs;
+mod plugin_defs;
 mod ringlog_defs;
 mod security;
 mod security_defs;
@@ -52,16 +52,16 @@ pub use broker::BrokerSettings;
 pub use cleaner::CleanerSettings;
 pub use connection_limits::ListenerConnectionLimits;
 pub use def::{ConfigError, Def, Kind, Support, ValueType};
-pub use describe::{Described, DescribedSynonym, Source};
-pub use given::{Layer, Origin};
+pub use describe::{DescribedSetting, DescribedSynonym, Source};
 pub use group::GroupOverrides;
 pub use group::{Assignor, ConsumerGroupSettings, GroupSettings, Migration};
+pub use layers::{Layer, Origin};
 pub use listener::Listener;
 pub use liveness::LivenessSettings;
 pub use peers::{PeerSettings, address};
 pub use security::{
-    DelegationSettings, Hidden, KeySource, ListenerSecurity, Protocol, SecuritySettings, Store, TlsSettings,
-    TokenSettings,
+    DelegationSettings, KeySource, ListenerSecurity, Protocol, RedactedString, SecuritySettings, StoreSource,
+    TlsSettings, TokenSettings,
 };
 pub use security_values::listener_protocol;
 pub use topic::{Cleanup, TopicSettings};

@@ -47,9 +47,9 @@ impl Protocol {
 
 /// A text that is not shown.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct Hidden(pub String);
+pub struct RedactedString(pub String);
 
-impl fmt::Debug for Hidden {
+impl fmt::Debug for RedactedString {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("(withheld)")
     }
@@ -57,27 +57,27 @@ impl fmt::Debug for Hidden {
 
 /// Where keys or certificates come from.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Store {
+pub enum StoreSource {
     /// A file, with its password.
     File {
         /// Its path.
         path: String,
         /// Its password.
-        password: Option<Hidden>,
+        password: Option<RedactedString>,
     },
     /// PEM text in the settings themselves.
-    Text(Hidden),
+    Text(RedactedString),
 }
 
 /// How a listener encrypts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TlsSettings {
     /// The broker's key and certificates.
-    pub keys: Store,
+    pub keys: StoreSource,
     /// The password of the key.
-    pub key_password: Option<Hidden>,
+    pub key_password: Option<RedactedString>,
     /// Whom it trusts.
-    pub trusted: Option<Store>,
+    pub trusted: Option<StoreSource>,
     /// `ssl.client.auth`.
     pub client_auth: auth::tls::ClientAuth,
     /// `ssl.enabled.protocols`, `ssl.cipher.suites`.
@@ -98,7 +98,7 @@ pub enum KeySource {
         /// How often they are fetched.
         refresh: Duration,
         /// The trust store for that server, which replaces the system's CAs.
-        trusted: Option<Store>,
+        trusted: Option<StoreSource>,
     },
 }
 
@@ -106,7 +106,7 @@ pub enum KeySource {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DelegationSettings {
     /// `delegation.token.secret.key`.
-    pub secret_key: Hidden,
+    pub secret_key: RedactedString,
     /// `delegation.token.expiry.time.ms`.
     pub renewal_ms: i64,
     /// `delegation.token.max.lifetime.ms`.
@@ -130,7 +130,7 @@ pub struct ListenerSecurity {
     /// How clients log in.
     pub mechanisms: Vec<Mechanism>,
     /// Users of PLAIN, and their passwords.
-    pub passwords: BTreeMap<String, Hidden>,
+    pub passwords: BTreeMap<String, RedactedString>,
     /// How long a login holds, for the mechanisms that have a limit.
     pub reauthenticate: BTreeMap<Mechanism, Duration>,
     /// `sasl.server.max.receive.size`.

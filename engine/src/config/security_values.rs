@@ -14,8 +14,8 @@ use auth::tls::{Ciphers, ClientAuth};
 use super::def::{ConfigError, Def, list_items};
 use super::listener::Listener;
 use super::security::{
-    DelegationSettings, Hidden, KeySource, ListenerSecurity, Protocol, SecuritySettings, Store, TlsSettings,
-    TokenSettings,
+    DelegationSettings, KeySource, ListenerSecurity, Protocol, RedactedString, SecuritySettings, StoreSource,
+    TlsSettings, TokenSettings,
 };
 use super::security_defs::{self, JWT_VALIDATORS, TRUST_MANAGERS};
 
@@ -61,18 +61,18 @@ impl Values<'_> {
         self.get(name).iter().flat_map(|value| list_items(value)).map(str::to_owned).collect()
     }
 
-    fn hidden(&self, name: &str) -> Option<Hidden> {
-        self.get(name).map(Hidden)
+    fn hidden(&self, name: &str) -> Option<RedactedString> {
+        self.get(name).map(RedactedString)
     }
 
-    fn store(&self, of: &str, texts: &[&str]) -> Option<Store> {
+    fn store(&self, of: &str, texts: &[&str]) -> Option<StoreSource> {
         let texts: Vec<String> = texts.iter().filter_map(|name| self.get(name)).collect();
         let has_own_file = self.own(&format!("{of}.location")).is_some_and(|path| !path.is_empty());
         if !texts.is_empty() && !has_own_file {
-            return Some(Store::Text(Hidden(texts.join("\n"))));
+            return Some(StoreSource::Text(RedactedString(texts.join("\n"))));
         }
         let path = self.get(&format!("{of}.location"))?;
-        Some(Store::File { path, password: self.hidden(&format!("{of}.password")) })
+        Some(StoreSource::File { path, password: self.hidden(&format!("{of}.password")) })
     }
 
     fn tls(&self, protocol: Protocol) -> Result<TlsSettings, ConfigError> {
@@ -182,7 +182,8 @@ impl Values<'_> {
                 );
                 ConfigError::new(JAAS, "(withheld)", reason)
             })?;
-            let users = module.users().map(|(user, password)| (user.to_owned(), Hidden(password.to_owned())));
+            let users =
+                module.users().map(|(user, password)| (user.to_owned(), RedactedString(password.to_owned())));
             out.passwords = users.collect();
         }
         for &mechanism in &out.mechanisms {
@@ -234,14 +235,14 @@ impl Values<'_> {
     }
 
     /// Kafka has the trust store for the issuer's server among the options of the mechanism's JAAS entry (KIP-768).
-    fn issuer_store(&self) -> Result<Option<Store>, ConfigError> {
+    fn issuer_store(&self) -> Result<Option<StoreSource>, ConfigError> {
         let Some(module) = self.login_module(Mechanism::OAuthBearer, "OAuthBearerLoginModule")? else {
             return Ok(None);
         };
         let option = |name| module.option(name).map(str::to_owned);
-        let password = option("ssl.truststore.password").map(Hidden);
-        let file = option("ssl.truststore.location").map(|path| Store::File { path, password });
-        Ok(file.or_else(|| option("ssl.truststore.certificates").map(Hidden).map(Store::Text)))
+        let password = option("ssl.truststore.password").map(RedactedString);
+        let file = option("ssl.truststore.location").map(|path| StoreSource::File { path, password });
+        Ok(file.or_else(|| option("ssl.truststore.certificates").map(RedactedString).map(StoreSource::Text)))
     }
 
     fn login_module(&self, mechanism: Mechanism, class: &str) -> Result<Option<LoginModule>, ConfigError> {

@@ -4,14 +4,14 @@ use std::sync::LazyLock;
 
 use super::def::{self, ConfigError, Def};
 use super::{
-    broker_defs, connection_limits, kept_defs, promised_defs, ringlog_defs, security_defs, security_values,
+    broker_defs, connection_limits, ignored_defs, plugin_defs, ringlog_defs, security_defs, security_values,
     suggest,
 };
 
 /// What each table holds: settings of Kafka that work here, those of security among them, that change nothing, and that would
 /// promise what does not exist; settings of our own.
 const TABLES: [&[Def]; 5] =
-    [broker_defs::DEFS, security_defs::DEFS, kept_defs::DEFS, promised_defs::DEFS, ringlog_defs::DEFS];
+    [broker_defs::DEFS, security_defs::DEFS, ignored_defs::DEFS, plugin_defs::DEFS, ringlog_defs::DEFS];
 
 static ALL: LazyLock<Vec<&'static Def>> = LazyLock::new(|| {
     let mut all: Vec<&Def> = TABLES.into_iter().flatten().collect();
@@ -92,7 +92,7 @@ pub fn check_of_listener(name: &str, value: &str) -> Result<bool, ConfigError> {
         return def.check(value.trim()).map(|()| true).map_err(named);
     }
     let Some(rest) = name.strip_prefix("listener.name.") else { return Ok(false) };
-    match promised_defs::DEFS.iter().find(|def| rest.ends_with(&format!(".{}", def.name))) {
+    match plugin_defs::DEFS.iter().find(|def| rest.ends_with(&format!(".{}", def.name))) {
         None => Ok(false),
         Some(def) => def.check(value).map(|()| false).map_err(named),
     }

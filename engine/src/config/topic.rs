@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::alter::{self, AlterOp};
 use super::def::{self, ConfigError, Def, Kind, Support, list_items};
-use super::describe::{Described, Source};
-use super::given::Defaults;
+use super::describe::{DescribedSetting, Source};
 use super::inherit::{describe_one, inherited};
+use super::layers::Defaults;
 use super::{INFLATED_BYTES_MAX, PLAIN_BYTES_MAX};
 use crate::base::WallMs;
 use crate::record::{Codec, Compression, Limits, TimestampType};
@@ -234,14 +234,14 @@ fn check_lags(raw: &dyn Fn(&str) -> String) -> Result<(), ConfigError> {
 
 /// Every setting of a topic with its value and where that comes from, by name.
 #[must_use]
-pub fn describe(overrides: &BTreeMap<String, String>, broker: &dyn Defaults) -> Vec<Described> {
-    let mut out: Vec<Described> = DEFS
+pub fn describe(overrides: &BTreeMap<String, String>, broker: &dyn Defaults) -> Vec<DescribedSetting> {
+    let mut out: Vec<DescribedSetting> = DEFS
         .iter()
         .filter(|def| def.support != Support::Dropped || overrides.contains_key(def.name))
         .map(|def| describe_one(def, overrides.get(def.name), Source::TopicOverride, broker))
         .collect();
     let mode = stored(overrides, broker).0.durability();
-    out.push(Described {
+    out.push(DescribedSetting {
         name: DURABILITY.into(),
         value: Some(mode.to_owned()),
         source: Source::Default,

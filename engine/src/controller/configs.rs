@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 use crate::base::NodeId;
-use crate::config::{AlterOp, ConfigError, broker, own_group, topic};
+use crate::config::{AlterOp, ConfigError, broker, group_overrides, topic};
 use crate::metadata::{ConfigResource, MetadataRecord};
 
 /// The resource whose configuration a client alters.
@@ -162,7 +162,7 @@ fn alter_group(
         let message = format!("the limit of {GROUPS_MAX} groups with configuration overrides is reached");
         return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
     }
-    let new = own_group::alter(old, &alteration.ops(old), cx.settings)?;
+    let new = group_overrides::alter(old, &alteration.ops(old), cx.settings)?;
     let group = || group.to_owned();
     let set = |name, value| MetadataRecord::GroupConfigSet { group: group(), name, value };
     Ok(difference(old, &new, set, |name| MetadataRecord::GroupConfigRemoved { group: group(), name }))

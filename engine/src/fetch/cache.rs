@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
-use super::session::{Asked, Outcome, Session, TopicRef};
+use super::session::{PartitionFetchParams, PartitionFetchStatus, Session, TopicRef};
 use crate::base::Instant;
 
 /// A session gives way to any other once it was idle for this long; one younger than this gives way to
@@ -59,7 +59,7 @@ pub enum SessionError {
     },
 }
 
-struct Kept {
+struct CachedSession {
     session: Session,
     /// The epoch of its next request.
     epoch: i32,
@@ -67,7 +67,7 @@ struct Kept {
     used: Instant,
 }
 
-impl Kept {
+impl CachedSession {
     fn has_lived(&self) -> bool {
         self.used.since(self.created) > SESSION_EVICTION
     }
@@ -76,7 +76,7 @@ impl Kept {
 /// Fetch sessions by id.
 pub struct SessionCache {
     limits: SessionLimits,
-    kept: FxHashMap<i32, Kept>,
+    kept: FxHashMap<i32, CachedSession>,
     bytes: usize,
     evicted: u64,
 }
@@ -119,7 +119,7 @@ impl SessionCache {
         &mut self,
         now: Instant,
         by_id: bool,
-        partitions: impl Iterator<Item = (TopicRef<'t>, Asked, Outcome)>,
+        partitions: impl Iterator<Item = (TopicRef<'t>, PartitionFetchParams, PartitionFetchStatus)>,
         mut fresh: impl FnMut() -> i32,
     ) -> i32 {
         if self.limits.slots == 0 {
@@ -144,7 +144,7 @@ impl SessionCache {
             }
         };
         self.bytes += session.bytes();
-        self.kept.insert(id, Kept { session, epoch: 1, created: now, used: now });
+        self.kept.insert(id, CachedSession { session, epoch: 1, created: now, used: now });
         id
     }
 
@@ -158,7 +158,7 @@ impl SessionCache {
         now: Instant,
         (id, epoch): (i32, i32),
         by_id: bool,
-        asked: impl Iterator<Item = (TopicRef<'t>, Asked)>,
+        asked: impl Iterator<Item = (TopicRef<'t>, PartitionFetchParams)>,
         forgotten: impl Iterator<Item = (TopicRef<'t>, i32)>,
     ) -> Result<Option<&Session>, SessionError> {
         let kept = self.kept.get_mut(&id).ok_or(SessionError::NotFound { id })?;

@@ -14,4 +14,4 @@ mod session;
 mod tests;
 
 pub use cache::{SESSION_EVICTION, SESSION_VICTIMS_MAX, SessionCache, SessionError, SessionLimits};
-pub use session::{Asked, Outcome, Session, TopicRef};
+pub use session::{PartitionFetchParams, PartitionFetchStatus, Session, TopicRef};

@@ -27,7 +27,7 @@ pub enum TopicRef<'a> {
 
 /// What a client asks of one partition, as it says it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Asked {
+pub struct PartitionFetchParams {
     /// Its index.
     pub partition: i32,
     /// The leader epoch that the client knows, −1 for none.
@@ -42,7 +42,7 @@ pub struct Asked {
 
 /// What there is to say of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Outcome {
+pub struct PartitionFetchStatus {
     /// Its high watermark, −1 with an error.
     pub high_watermark: i64,
     /// Its first offset, −1 with an error.
@@ -77,7 +77,7 @@ impl TopicName {
 #[derive(Debug)]
 struct Entry {
     topic: u32,
-    asked: Asked,
+    asked: PartitionFetchParams,
     high_watermark: i64,
     log_start: i64,
     /// It gave records in the answer that is being made.
@@ -146,7 +146,7 @@ impl Session {
     }
 
     /// Its partitions in the order in which they are to be served: slot, topic, what is asked.
-    pub fn partitions(&self) -> impl Iterator<Item = (u32, TopicRef<'_>, &Asked)> {
+    pub fn partitions(&self) -> impl Iterator<Item = (u32, TopicRef<'_>, &PartitionFetchParams)> {
         self.order.iter().map(|&slot| {
             let entry = &self.entries[slot as usize];
             (slot, self.topic(entry.topic), &entry.asked)
@@ -170,7 +170,7 @@ impl Session {
 
     /// Takes what is about to be said of a partition: whether it must be said. Call it for every
     /// partition of an answer, and then [`Session::answered`].
-    pub fn tell(&mut self, slot: u32, outcome: &Outcome) -> bool {
+    pub fn tell(&mut self, slot: u32, outcome: &PartitionFetchStatus) -> bool {
         let entry = &mut self.entries[slot as usize];
         // A request that opens a session may name a partition twice: it counts once.
         self.gave -= usize::from(entry.gave);
@@ -200,7 +200,7 @@ impl Session {
     }
 
     /// Adds a partition, or changes what is asked of it; its slot.
-    pub(super) fn ask(&mut self, topic: TopicRef<'_>, asked: Asked) -> u32 {
+    pub(super) fn ask(&mut self, topic: TopicRef<'_>, asked: PartitionFetchParams) -> u32 {
         let number = self.number_of(topic).unwrap_or_else(|| self.add_topic(topic));
         if let Some(&slot) = self.places.get(&(number, asked.partition)) {
             self.entries[slot as usize].asked = asked;
@@ -263,7 +263,7 @@ impl Session {
 }
 
 impl Entry {
-    fn tell(&mut self, outcome: &Outcome) -> bool {
+    fn tell(&mut self, outcome: &PartitionFetchStatus) -> bool {
         let news = outcome.bytes > 0
             || outcome.special
             || self.high_watermark != outcome.high_watermark

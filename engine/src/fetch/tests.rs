@@ -11,19 +11,20 @@ fn at(seconds: u64) -> Instant {
     Instant::default().after(Duration::from_secs(seconds))
 }
 
-fn asked(partition: i32, offset: i64) -> Asked {
-    Asked { partition, leader_epoch: -1, offset, last_epoch: -1, bytes_max: 1000 }
+fn asked(partition: i32, offset: i64) -> PartitionFetchParams {
+    PartitionFetchParams { partition, leader_epoch: -1, offset, last_epoch: -1, bytes_max: 1000 }
 }
 
-fn end(high_watermark: i64) -> Outcome {
-    Outcome { high_watermark, log_start: 0, bytes: 0, special: false }
+fn end(high_watermark: i64) -> PartitionFetchStatus {
+    PartitionFetchStatus { high_watermark, log_start: 0, bytes: 0, special: false }
 }
 
-fn records(high_watermark: i64) -> Outcome {
-    Outcome { bytes: 100, ..end(high_watermark) }
+fn records(high_watermark: i64) -> PartitionFetchStatus {
+    PartitionFetchStatus { bytes: 100, ..end(high_watermark) }
 }
 
-const ERROR: Outcome = Outcome { high_watermark: -1, log_start: -1, bytes: 0, special: true };
+const ERROR: PartitionFetchStatus =
+    PartitionFetchStatus { high_watermark: -1, log_start: -1, bytes: 0, special: true };
 
 /// A cache and the ids that it gives: 1, 2, 3 …
 struct World {
@@ -51,9 +52,9 @@ impl World {
         &mut self,
         id: i32,
         epoch: i32,
-        asks: &[Asked],
+        asks: &[PartitionFetchParams],
         forgets: &[i32],
-        outcome: impl Fn(i32) -> Outcome,
+        outcome: impl Fn(i32) -> PartitionFetchStatus,
     ) -> Result<(Vec<i32>, Vec<i32>), SessionError> {
         let t = TopicRef::Name("t");
         let asks = asks.iter().map(|a| (t, *a));
@@ -79,7 +80,7 @@ fn only_what_changed_is_told() {
     assert_eq!(world.fetch(id, 2, &[], &[], grown).unwrap().1, [1], "records");
     let seen = |p| if p == 1 { end(5) } else { end(0) };
     assert_eq!(world.fetch(id, 3, &[asked(1, 5)], &[], seen).unwrap().1, [0; 0], "its watermark was told");
-    let trimmed = |p| if p == 2 { Outcome { log_start: 3, ..end(0) } } else { seen(p) };
+    let trimmed = |p| if p == 2 { PartitionFetchStatus { log_start: 3, ..end(0) } } else { seen(p) };
     assert_eq!(world.fetch(id, 4, &[], &[], trimmed).unwrap().1, [2], "the log's start");
     let broken = |p| if p == 0 { ERROR } else { trimmed(p) };
     for epoch in 5..7 {
@@ -120,7 +121,7 @@ fn partitions_are_added_changed_and_forgotten() {
 fn requests_that_do_not_fit_their_session_are_refused() {
     let mut world = World::new(LIMITS);
     let id = world.open(at(0), 1);
-    let none = |p| -> Outcome { end(i64::from(p)) };
+    let none = |p| -> PartitionFetchStatus { end(i64::from(p)) };
     assert_eq!(world.fetch(id + 1, 1, &[], &[], none), Err(SessionError::NotFound { id: id + 1 }));
     assert_eq!(world.fetch(0, 1, &[], &[], none), Err(SessionError::NotFound { id: 0 }));
     for got in [2, -5, i32::MIN] {
@@ -202,7 +203,7 @@ fn memory_is_bounded_whatever_is_asked() {
     assert_eq!(world.open(at(0), 1000), 0, "larger than the whole cache");
     let small = world.open(at(0), 10);
     let growing = world.open(at(0), 10);
-    let many: Vec<Asked> = (0..1000).map(|p| asked(p, 0)).collect();
+    let many: Vec<PartitionFetchParams> = (0..1000).map(|p| asked(p, 0)).collect();
     let grown = world.fetch(growing, 1, &many, &[], |_| end(0));
     assert_eq!(grown, Err(SessionError::NotFound { id: growing }));
     assert_eq!(world.cache.len(), 1, "the one that grew is closed");

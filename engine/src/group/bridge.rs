@@ -2,21 +2,27 @@
 
 use std::collections::BTreeSet;
 
-use super::answer::{Answer, Effect, GroupError, LeaveAnswer, Refusal};
-use super::ask::{Ask, ConsumerHeartbeatAsk, Leaver, MemberRef};
 use super::classic::{Group, release};
 use super::consumer::{CONSUMER, Change, ConsumerGroup, Step};
+use super::context::GroupContext;
 use super::coordinator::Coordinator;
-use super::desk::Desk;
 use super::join;
-use super::migrate::{self, Unfit};
+use super::migrate::{self, GroupUpgradeError};
+use super::request::{ConsumerHeartbeatRequest, GroupRequest, LeavingMember, MemberRef};
+use super::response::{Effect, GroupError, GroupRejection, GroupResponse, LeaveResult};
 use crate::base::{Now, Token};
 
 impl Coordinator {
     /// Answers the requests of the classic protocol to a group of the new one; passes all others on.
-    pub(super) fn across(&mut self, now: Now, token: Token, ask: Ask, out: &mut Vec<Effect>) -> Option<Ask> {
+    pub(super) fn across(
+        &mut self,
+        now: Now,
+        token: Token,
+        ask: GroupRequest,
+        out: &mut Vec<Effect>,
+    ) -> Option<GroupRequest> {
         let steady = self.timers.steady(now.mono);
-        if let Ask::Join(join) = &ask {
+        if let GroupRequest::Join(join) = &ask {
             self.look_for_patterns(&join.who.group, None, steady);
         }
         let place = self.place(steady, now.wall);
@@ -24,50 +30,50 @@ impl Coordinator {
             return Some(ask);
         };
         match &ask {
-            Ask::Join(join) if group.members.is_empty() => {
+            GroupRequest::Join(join) if group.members.is_empty() => {
                 // Nobody is in it: it is classic again, then the join is one like any other.
                 let step = Step { changes: group.end(), ..Step::default() };
                 let name = join.who.group.clone();
                 self.wait(&name, token, ask);
                 self.take(now, None, &name, step, out);
             }
-            Ask::Join(join) => match group.join(join, &place) {
+            GroupRequest::Join(join) => match group.join(join, &place) {
                 Ok(step) => self.take(now, Some(token), &join.who.group, step, out),
                 Err(error) => {
-                    let answer = Answer::Join(Err((error, join.who.member.clone())));
+                    let answer = GroupResponse::Join(Err((error, join.who.member.clone())));
                     out.push(Effect::Answer(token, answer));
                 }
             },
-            Ask::Sync(sync) => {
+            GroupRequest::Sync(sync) => {
                 let result = group.sync(sync, place.image);
                 self.alive(now, &sync.who, result.is_ok(), out);
-                out.push(Effect::Answer(token, Answer::Sync(result)));
+                out.push(Effect::Answer(token, GroupResponse::Sync(result)));
             }
-            Ask::Heartbeat(who) => {
+            GroupRequest::Heartbeat(who) => {
                 let result = group.classic_heartbeat(who);
                 let is_alive = matches!(result, Ok(()) | Err(GroupError::RebalanceInProgress));
                 self.alive(now, who, is_alive, out);
-                out.push(Effect::Answer(token, Answer::Heartbeat(result)));
+                out.push(Effect::Answer(token, GroupResponse::Heartbeat(result)));
             }
-            Ask::Leave { group: name, members } => {
+            GroupRequest::Leave { group: name, members } => {
                 let ids: Vec<Result<String, GroupError>> = members.iter().map(|l| group.leaver(l)).collect();
                 let gone: BTreeSet<String> = ids.iter().flatten().cloned().collect();
-                let told = |(l, id): (&Leaver, &Result<String, GroupError>)| LeaveAnswer {
+                let told = |(l, id): (&LeavingMember, &Result<String, GroupError>)| LeaveResult {
                     member: l.member.clone(),
                     instance: l.instance.clone(),
                     result: id.as_ref().map(|_| ()).map_err(|error| *error),
                 };
-                let answer = Answer::Leave(Ok(members.iter().zip(&ids).map(told).collect()));
+                let answer = GroupResponse::Leave(Ok(members.iter().zip(&ids).map(told).collect()));
                 let gone: Vec<String> = gone.into_iter().collect();
                 let mut step = if gone.is_empty() { Step::default() } else { group.without(&gone, &place) };
                 step.answer = Some(answer);
                 self.take(now, Some(token), name, step, out);
             }
-            Ask::ConsumerHeartbeat(_)
-            | Ask::Commit(_)
-            | Ask::EndTransaction(_)
-            | Ask::Delete { .. }
-            | Ask::DeleteOffsets { .. } => return Some(ask),
+            GroupRequest::ConsumerHeartbeat(_)
+            | GroupRequest::Commit(_)
+            | GroupRequest::EndTransaction(_)
+            | GroupRequest::Delete { .. }
+            | GroupRequest::DeleteOffsets { .. } => return Some(ask),
         }
         None
     }
@@ -90,8 +96,8 @@ impl Coordinator {
     pub(super) fn plan_upgrade(
         &mut self,
         now: Now,
-        ask: &ConsumerHeartbeatAsk,
-    ) -> Result<Option<Vec<Change>>, Refusal> {
+        ask: &ConsumerHeartbeatRequest,
+    ) -> Result<Option<Vec<Change>>, GroupRejection> {
         let steady = self.timers.steady(now.mono);
         let place = self.place(steady, now.wall);
         let classic = self.groups.get(&ask.group).filter(|g| g.consumer.is_none() && !g.members.is_empty());
@@ -99,7 +105,7 @@ impl Coordinator {
         let refuse = |reason: &str| {
             let text =
                 format!("Cannot upgrade classic group {} to consumer group because {reason}", ask.group);
-            Err(Refusal::new(GroupError::GroupIdNotFound, text))
+            Err(GroupRejection::new(GroupError::GroupIdNotFound, text))
         };
         if !self.settings.consumer.migration.upgrade {
             return refuse("online upgrade is disabled.");
@@ -112,12 +118,14 @@ impl Coordinator {
         }
         if group.is_writing {
             // What the leader assigned is on its way to the disk: whoever asks again finds it.
-            return Err(Refusal::new(GroupError::CoordinatorNotAvailable, String::new()));
+            return Err(GroupRejection::new(GroupError::CoordinatorNotAvailable, String::new()));
         }
         let changes = match migrate::upwards(group, &self.image) {
             Ok(changes) => changes,
-            Err(Unfit::Malformed) => return refuse("the embedded consumer protocol is malformed."),
-            Err(Unfit::CustomAssignor) => {
+            Err(GroupUpgradeError::Malformed) => {
+                return refuse("the embedded consumer protocol is malformed.");
+            }
+            Err(GroupUpgradeError::CustomAssignor) => {
                 return refuse(
                     "an unsupported custom assignor is in use. Please refer to the documentation or switch to \
                      a default assignor before re-attempting the upgrade.",
@@ -139,7 +147,8 @@ impl Coordinator {
         if !self.settings.consumer.migration.downgrade {
             return false;
         }
-        let comes = |ask: &Ask| matches!(ask, Ask::ConsumerHeartbeat(ask) if ask.epoch == 0);
+        let comes =
+            |ask: &GroupRequest| matches!(ask, GroupRequest::ConsumerHeartbeat(ask) if ask.epoch == 0);
         if group.waiting.iter().any(|(_, ask)| comes(ask)) {
             return false;
         }
@@ -152,7 +161,7 @@ impl Coordinator {
 
 impl Group {
     /// The members are the new protocol's now. Who waits is to come again.
-    pub(super) fn leave_classic(&mut self, desk: &mut Desk<'_>) {
+    pub(super) fn leave_classic(&mut self, desk: &mut GroupContext<'_>) {
         for member in self.members.values_mut() {
             *desk.member_bytes -= member.bytes();
             release(member, GroupError::RebalanceInProgress, desk.out);
@@ -162,7 +171,7 @@ impl Group {
     }
 
     /// The members are a classic group's now, and are asked to join again.
-    pub(super) fn become_classic(&mut self, classic: Group, desk: &mut Desk<'_>) {
+    pub(super) fn become_classic(&mut self, classic: Group, desk: &mut GroupContext<'_>) {
         let (offsets, waiting) = (std::mem::take(&mut self.offsets), std::mem::take(&mut self.waiting));
         *self = Group { offsets, waiting, ..classic };
         for member in self.members.values_mut() {

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::answer::{Answer, Committed, Described, DescribedMember, Effect, GroupError};
-use super::ask::{Ask, MemberRef, Protocol};
 use super::consumer::ConsumerGroup;
 use super::member::Member;
+use super::request::{GroupRequest, MemberRef, Protocol};
+use super::response::{
+    DescribedMember, Effect, GroupDescription, GroupError, GroupResponse, OffsetAndMetadata,
+};
 use super::state::State;
 use super::timers::{Timer, Timers};
 use crate::base::{Instant, Token, WallMs};
@@ -32,13 +34,13 @@ pub(super) struct Group {
     pub(super) initial_until: Option<Instant>,
     /// An assignment is being made durable.
     pub(super) is_writing: bool,
-    pub(super) offsets: BTreeMap<(String, i32), Committed>,
+    pub(super) offsets: BTreeMap<(String, i32), OffsetAndMetadata>,
     /// Set while it is a group of the new protocol: what stands above is empty then.
     pub(super) consumer: Option<Box<ConsumerGroup>>,
     /// A step of the new protocol is being made durable.
     pub(super) is_stepping: bool,
     /// Who waits for its turn meanwhile.
-    pub(super) waiting: VecDeque<(Token, Ask)>,
+    pub(super) waiting: VecDeque<(Token, GroupRequest)>,
 }
 
 impl Group {
@@ -201,12 +203,12 @@ impl Group {
         let (kind, protocol) = (self.protocol_type.clone(), self.protocol.clone());
         for member in self.members.values_mut() {
             let Some(token) = member.syncing.take() else { continue };
-            let answer = result.map(|()| super::answer::SyncAnswer {
+            let answer = result.map(|()| super::response::SyncGroupResponse {
                 protocol_type: kind.clone().unwrap_or_default(),
                 protocol: protocol.clone().unwrap_or_default(),
                 assignment: member.assignment.clone(),
             });
-            out.push(Effect::Answer(token, Answer::Sync(answer)));
+            out.push(Effect::Answer(token, GroupResponse::Sync(answer)));
         }
     }
 
@@ -226,7 +228,7 @@ impl Group {
     }
 
     /// The group in full.
-    pub(super) fn describe(&self) -> Described {
+    pub(super) fn describe(&self) -> GroupDescription {
         let stable = self.state == State::Stable;
         let protocol = self.protocol.clone().filter(|_| stable).unwrap_or_default();
         let members = self.members.values().map(|m| DescribedMember {
@@ -237,7 +239,7 @@ impl Group {
             metadata: if stable { m.metadata(&protocol) } else { Default::default() },
             assignment: if stable { m.assignment.clone() } else { Default::default() },
         });
-        Described {
+        GroupDescription {
             group: self.name.clone(),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             state: self.state,
@@ -287,9 +289,9 @@ impl Group {
 /// Lets a member go that waits for an answer.
 pub(super) fn release(member: &mut Member, why: GroupError, out: &mut Vec<Effect>) {
     if let Some(token) = member.joining.take() {
-        out.push(Effect::Answer(token, Answer::Join(Err((why, member.id.clone())))));
+        out.push(Effect::Answer(token, GroupResponse::Join(Err((why, member.id.clone())))));
     }
     if let Some(token) = member.syncing.take() {
-        out.push(Effect::Answer(token, Answer::Sync(Err(why))));
+        out.push(Effect::Answer(token, GroupResponse::Sync(Err(why))));
     }
 }

@@ -7,24 +7,25 @@ use std::sync::Arc;
 use wire::DecodeError;
 use wire::stored::group::Key;
 
-use super::answer::{
-    Answer, Committed, Described, DescribedConsumerGroup, Effect, Fetched, GroupError, LeaveAnswer, Listed,
-};
-use super::ask::{Ask, CommitAsk, JoinAsk, Leaver};
 use super::classic::Group;
-use super::desk::{After, Appends, Desk};
-use super::open_offsets::{OpenOffsets, committed};
-use super::settings::{GROUP_ID_BYTES_MAX, GROUPS_MAX, PROTOCOLS_MAX, RETRY, TEXT_BYTES_MAX};
+use super::context::{AfterAppend, Appends, GroupContext};
+use super::limits::{GROUP_ID_BYTES_MAX, GROUPS_MAX, PROTOCOLS_MAX, RETRY, TEXT_BYTES_MAX};
+use super::pending_offsets::{PendingTxnOffsets, committed};
+use super::request::{GroupRequest, JoinGroupRequest, LeavingMember, OffsetCommitRequest};
+use super::response::{
+    DescribedConsumerGroup, Effect, FetchedOffsets, GroupDescription, GroupError, GroupListing,
+    GroupResponse, LeaveResult, OffsetAndMetadata,
+};
 use super::timers::{Timer, Timers};
 use super::{consumer, join, stored};
 use crate::base::{AppendId, Bug, Instant, Now, ProducerId, Token, WallMs, planted};
-use crate::config::{GroupSettings, own_group};
+use crate::config::{GroupSettings, group_overrides};
 use crate::metadata::Image;
 use crate::security::Authorizer;
 
 /// What a replayed record was.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Replayed {
+pub enum ReplayOutcome {
     /// It changed a group.
     Applied,
     /// A newer broker's record, of this key version; left alone.
@@ -40,7 +41,7 @@ pub struct Coordinator {
     pub(super) timers: Timers,
     pub(super) appends: Appends,
     /// What is committed in transactions that are open.
-    pub(super) open: OpenOffsets,
+    pub(super) open: PendingTxnOffsets,
     pub(super) member_bytes: usize,
     /// Bytes of requests that wait for their turn.
     pub(super) waiting_bytes: usize,
@@ -74,7 +75,7 @@ impl Coordinator {
             groups: BTreeMap::new(),
             timers: Timers::default(),
             appends: Appends::default(),
-            open: OpenOffsets::default(),
+            open: PendingTxnOffsets::default(),
             member_bytes: 0,
             waiting_bytes: 0,
             image: Image::default(),
@@ -90,7 +91,7 @@ impl Coordinator {
         if !Arc::ptr_eq(self.image.group_configs(), image.group_configs()) {
             let consumer = &mut self.settings.consumer;
             let of_group = |(group, own): (&String, &BTreeMap<String, String>)| {
-                (group.clone(), own_group::resolve(own, consumer))
+                (group.clone(), group_overrides::resolve(own, consumer))
             };
             let overrides = image.group_configs().iter().map(of_group).collect();
             consumer.overrides = overrides;
@@ -107,8 +108,8 @@ impl Coordinator {
     // What there is.
 
     /// Every group.
-    pub fn list(&self) -> impl Iterator<Item = Listed> + '_ {
-        self.groups.values().map(|g| Listed {
+    pub fn list(&self) -> impl Iterator<Item = GroupListing> + '_ {
+        self.groups.values().map(|g| GroupListing {
             group: g.name.clone(),
             protocol_type: g.kind().unwrap_or_default().to_owned(),
             state: g.state_name(),
@@ -118,7 +119,7 @@ impl Coordinator {
 
     /// A classic group in full, `None` if there is none.
     #[must_use]
-    pub fn describe(&self, group: &str) -> Option<Described> {
+    pub fn describe(&self, group: &str) -> Option<GroupDescription> {
         self.groups.get(group).filter(|g| g.consumer.is_none()).map(Group::describe)
     }
 
@@ -143,9 +144,9 @@ impl Coordinator {
 
     /// What a group has committed for these partitions, or for all.
     #[must_use]
-    pub fn fetch(&self, group: &str, partitions: Option<&[(String, i32)]>) -> Vec<Fetched> {
+    pub fn fetch(&self, group: &str, partitions: Option<&[(String, i32)]>) -> Vec<FetchedOffsets> {
         let offsets = self.groups.get(group).map(|g| &g.offsets);
-        let fetched = |place: &(String, i32), committed: Option<&Committed>| Fetched {
+        let fetched = |place: &(String, i32), committed: Option<&OffsetAndMetadata>| FetchedOffsets {
             topic: place.0.clone(),
             partition: place.1,
             committed: committed.cloned(),
@@ -179,14 +180,14 @@ impl Coordinator {
     ///
     /// # Errors
     /// [`DecodeError`] for a record that is none of ours.
-    pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Replayed, DecodeError> {
+    pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<ReplayOutcome, DecodeError> {
         let key = Key::read(key)?;
         if let Some((group, change)) = consumer::read(&key, value)? {
             self.replay_step(group, change);
-            return Ok(Replayed::Applied);
+            return Ok(ReplayOutcome::Applied);
         }
         match key {
-            Key::Unknown(version) => return Ok(Replayed::Unknown(version)),
+            Key::Unknown(version) => return Ok(ReplayOutcome::Unknown(version)),
             Key::Offset(key) => {
                 let place = (key.topic.to_owned(), key.partition);
                 self.open.pass_over(key.group, &place);
@@ -224,7 +225,7 @@ impl Coordinator {
             | Key::Current(_)
             | Key::Regex(_) => {}
         }
-        Ok(Replayed::Applied)
+        Ok(ReplayOutcome::Applied)
     }
 
     /// As [`Coordinator::replay`], of a record in the transaction of a producer: offsets count once that is committed.
@@ -236,12 +237,12 @@ impl Coordinator {
         producer: ProducerId,
         key: &[u8],
         value: Option<&[u8]>,
-    ) -> Result<Replayed, DecodeError> {
+    ) -> Result<ReplayOutcome, DecodeError> {
         match (Key::read(key)?, value) {
             (Key::Offset(key), Some(value)) => {
                 let place = (key.topic.to_owned(), key.partition);
                 self.open.keep(producer, key.group, place, stored::committed(value)?);
-                Ok(Replayed::Applied)
+                Ok(ReplayOutcome::Applied)
             }
             _ => self.replay(key, value),
         }
@@ -276,43 +277,43 @@ impl Coordinator {
     // What is asked.
 
     /// A request. The answer comes as an effect, now or later.
-    pub fn ask(&mut self, now: Now, token: Token, ask: Ask, out: &mut Vec<Effect>) {
-        if let Ask::Join(join) = &ask
+    pub fn ask(&mut self, now: Now, token: Token, ask: GroupRequest, out: &mut Vec<Effect>) {
+        if let GroupRequest::Join(join) = &ask
             && let Err(error) = self.check_join(join)
         {
-            let answer = Answer::Join(Err((error, join.who.member.clone())));
+            let answer = GroupResponse::Join(Err((error, join.who.member.clone())));
             return out.push(Effect::Answer(token, answer));
         }
         let Some(ask) = self.in_turn(now, token, ask, out) else { return };
         let Some(ask) = self.across(now, token, ask, out) else { return };
         match ask {
-            Ask::ConsumerHeartbeat(ask) => self.consumer_heartbeat(now, token, &ask, out),
-            Ask::Join(ask) => self.join(now, token, &ask, out),
-            Ask::Sync(ask) => {
+            GroupRequest::ConsumerHeartbeat(ask) => self.consumer_heartbeat(now, token, &ask, out),
+            GroupRequest::Join(ask) => self.join(now, token, &ask, out),
+            GroupRequest::Sync(ask) => {
                 let (groups, mut desk) = self.desk(now, out);
                 match groups.get_mut(&ask.who.group) {
                     Some(group) => group.sync(token, ask, &mut desk),
-                    None => desk.answer(token, Answer::Sync(Err(GroupError::UnknownMemberId))),
+                    None => desk.answer(token, GroupResponse::Sync(Err(GroupError::UnknownMemberId))),
                 }
             }
-            Ask::Heartbeat(who) => {
+            GroupRequest::Heartbeat(who) => {
                 let (groups, mut desk) = self.desk(now, out);
                 let group = groups.get_mut(&who.group).ok_or(GroupError::UnknownMemberId);
                 let result = group.and_then(|group| group.heartbeat(&who, &mut desk));
-                desk.answer(token, Answer::Heartbeat(result));
+                desk.answer(token, GroupResponse::Heartbeat(result));
             }
-            Ask::Leave { group, members } => self.leave(now, token, &group, members, out),
-            Ask::Commit(ask) => self.commit(now, token, ask, out),
-            Ask::EndTransaction(end) => self.end_transaction(token, end, out),
-            Ask::Delete { group } => self.delete(now, token, group, out),
-            Ask::DeleteOffsets { group, partitions } => {
+            GroupRequest::Leave { group, members } => self.leave(now, token, &group, members, out),
+            GroupRequest::Commit(ask) => self.commit(now, token, ask, out),
+            GroupRequest::EndTransaction(end) => self.end_transaction(token, end, out),
+            GroupRequest::Delete { group } => self.delete(now, token, group, out),
+            GroupRequest::DeleteOffsets { group, partitions } => {
                 self.delete_offsets(now, token, &group, partitions, out)
             }
         }
     }
 
     /// Whether a JoinGroup makes sense at all, whatever protocol its group speaks.
-    fn check_join(&self, ask: &JoinAsk) -> Result<(), GroupError> {
+    fn check_join(&self, ask: &JoinGroupRequest) -> Result<(), GroupError> {
         let name = &ask.who.group;
         if name.is_empty() || name.len() > GROUP_ID_BYTES_MAX {
             return Err(GroupError::InvalidGroupId);
@@ -331,9 +332,9 @@ impl Coordinator {
         Ok(())
     }
 
-    fn join(&mut self, now: Now, token: Token, ask: &JoinAsk, out: &mut Vec<Effect>) {
+    fn join(&mut self, now: Now, token: Token, ask: &JoinGroupRequest, out: &mut Vec<Effect>) {
         let refuse = |error, out: &mut Vec<Effect>| {
-            out.push(Effect::Answer(token, Answer::Join(Err((error, ask.who.member.clone())))));
+            out.push(Effect::Answer(token, GroupResponse::Join(Err((error, ask.who.member.clone())))));
         };
         let name = &ask.who.group;
         if !self.groups.contains_key(name) {
@@ -349,12 +350,19 @@ impl Coordinator {
         groups.get_mut(name).expect("it exists").join(token, ask, &mut desk);
     }
 
-    fn leave(&mut self, now: Now, token: Token, name: &str, members: Vec<Leaver>, out: &mut Vec<Effect>) {
+    fn leave(
+        &mut self,
+        now: Now,
+        token: Token,
+        name: &str,
+        members: Vec<LeavingMember>,
+        out: &mut Vec<Effect>,
+    ) {
         let (groups, mut desk) = self.desk(now, out);
         let answer = match groups.get_mut(name) {
             Some(group) => group.leave(members, &mut desk),
             None => {
-                let unknown = |l: Leaver| LeaveAnswer {
+                let unknown = |l: LeavingMember| LeaveResult {
                     member: l.member,
                     instance: l.instance,
                     result: Err(GroupError::UnknownMemberId),
@@ -362,10 +370,10 @@ impl Coordinator {
                 members.into_iter().map(unknown).collect()
             }
         };
-        desk.answer(token, Answer::Leave(Ok(answer)));
+        desk.answer(token, GroupResponse::Leave(Ok(answer)));
     }
 
-    fn commit(&mut self, now: Now, token: Token, ask: CommitAsk, out: &mut Vec<Effect>) {
+    fn commit(&mut self, now: Now, token: Token, ask: OffsetCommitRequest, out: &mut Vec<Effect>) {
         let name = &ask.who.group;
         let refused = match self.groups.get(name) {
             Some(_) => None,
@@ -377,7 +385,7 @@ impl Coordinator {
         let is_full = ask.transaction.is_some() && self.open.is_full();
         let refused = refused.or(is_full.then_some(GroupError::CoordinatorNotAvailable));
         if let Some(error) = refused {
-            out.push(Effect::Answer(token, Answer::Commit(vec![Err(error); ask.offsets.len()])));
+            out.push(Effect::Answer(token, GroupResponse::Commit(vec![Err(error); ask.offsets.len()])));
             return;
         }
         self.group_mut(name, now.wall);
@@ -401,19 +409,21 @@ impl Coordinator {
         let (next, after) = self.appends.waiting.pop_front().expect("an append that waits");
         assert_eq!(next, id, "appends become durable in order");
         match after {
-            After::Nothing => {}
-            After::Answer(token, answer) => {
+            AfterAppend::Nothing => {}
+            AfterAppend::Answer(token, answer) => {
                 let answer = result.map_or_else(|error| answer.clone().failed(error), |()| answer.clone());
                 out.push(Effect::Answer(token, answer));
             }
-            After::Stepped { token, group, step } => self.stepped(now, token, &group, step, result, out),
-            After::Assigned { group, generation, assignments } => {
+            AfterAppend::Stepped { token, group, step } => {
+                self.stepped(now, token, &group, step, result, out)
+            }
+            AfterAppend::Assigned { group, generation, assignments } => {
                 let (groups, mut desk) = self.desk(now, out);
                 if let Some(group) = groups.get_mut(&group) {
                     group.assigned(generation, assignments, result, &mut desk);
                 }
             }
-            After::Committed { token, group, offsets, mut results, at, expires, transaction } => {
+            AfterAppend::Committed { token, group, offsets, mut results, at, expires, transaction } => {
                 match (result, transaction) {
                     (Ok(()), Some(producer)) => {
                         for (place, offset) in committed(offsets, at, expires) {
@@ -428,10 +438,10 @@ impl Coordinator {
                     }
                     (Err(error), _) => results.iter_mut().for_each(|r| *r = r.and(Err(error))),
                 }
-                out.push(Effect::Answer(token, Answer::Commit(results)));
+                out.push(Effect::Answer(token, GroupResponse::Commit(results)));
             }
-            After::Ended { token, end } => self.ended(token, end, result, out),
-            After::Forgotten { answer, group, partitions } => {
+            AfterAppend::Ended { token, end } => self.ended(token, end, result, out),
+            AfterAppend::Forgotten { answer, group, partitions } => {
                 if result.is_ok() {
                     partitions.iter().for_each(|place| self.open.pass_over(&group, place));
                 }
@@ -440,10 +450,10 @@ impl Coordinator {
                 }
                 if let Some((token, mut results)) = answer {
                     results.iter_mut().for_each(|r| *r = r.and(result));
-                    out.push(Effect::Answer(token, Answer::DeleteOffsets(Ok(results))));
+                    out.push(Effect::Answer(token, GroupResponse::DeleteOffsets(Ok(results))));
                 }
             }
-            After::Gone { token, group } => self.gone(now, token, &group, result, out),
+            AfterAppend::Gone { token, group } => self.gone(now, token, &group, result, out),
         }
     }
 
@@ -513,9 +523,9 @@ impl Coordinator {
         &'a mut self,
         now: Now,
         out: &'a mut Vec<Effect>,
-    ) -> (&'a mut BTreeMap<String, Group>, Desk<'a>) {
+    ) -> (&'a mut BTreeMap<String, Group>, GroupContext<'a>) {
         let steady = self.timers.steady(now.mono);
-        let desk = Desk {
+        let desk = GroupContext {
             image: &self.image,
             settings: &self.settings,
             timers: &mut self.timers,

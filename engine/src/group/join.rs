@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
-use super::answer::{Answer, GroupError, JoinAnswer, JoinedMember};
-use super::ask::JoinAsk;
 use super::classic::{Group, release};
-use super::desk::{After, Desk};
+use super::context::{AfterAppend, GroupContext};
+use super::limits::{MEMBER_BYTES_MAX, NEW_MEMBER_JOIN};
 use super::member::Member;
-use super::settings::{MEMBER_BYTES_MAX, NEW_MEMBER_JOIN};
+use super::request::JoinGroupRequest;
+use super::response::{GroupError, GroupResponse, JoinGroupResponse, JoinedMember};
 use super::state::State;
 use super::stored;
 use super::timers::Timer;
@@ -19,13 +19,18 @@ use crate::base::{Instant, Token};
 
 impl Group {
     /// A member joins, for the first time or again.
-    pub(super) fn join(&mut self, token: Token, ask: &JoinAsk, desk: &mut Desk<'_>) {
+    pub(super) fn join(&mut self, token: Token, ask: &JoinGroupRequest, desk: &mut GroupContext<'_>) {
         if let Err(error) = self.try_join(token, ask, desk) {
-            desk.answer(token, Answer::Join(Err((error, ask.who.member.clone()))));
+            desk.answer(token, GroupResponse::Join(Err((error, ask.who.member.clone()))));
         }
     }
 
-    fn try_join(&mut self, token: Token, ask: &JoinAsk, desk: &mut Desk<'_>) -> Result<(), GroupError> {
+    fn try_join(
+        &mut self,
+        token: Token,
+        ask: &JoinGroupRequest,
+        desk: &mut GroupContext<'_>,
+    ) -> Result<(), GroupError> {
         if !self.agrees(&ask.protocol_type, &ask.protocols) {
             return Err(GroupError::InconsistentGroupProtocol);
         }
@@ -56,7 +61,7 @@ impl Group {
             self.pending.insert(id.clone());
             let timer = Timer::Pending { group: self.name.clone(), member: id.clone() };
             desk.timers.set(desk.now.after(ask.session), timer);
-            desk.answer(token, Answer::Join(Err((GroupError::MemberIdRequired, id))));
+            desk.answer(token, GroupResponse::Join(Err((GroupError::MemberIdRequired, id))));
         } else {
             self.add(new_id(ask), token, ask, desk);
         }
@@ -64,7 +69,7 @@ impl Group {
     }
 
     /// An id that was given away is used, or given back. Says whether it was one.
-    pub(super) fn take_pending(&mut self, id: &str, desk: &mut Desk<'_>) -> bool {
+    pub(super) fn take_pending(&mut self, id: &str, desk: &mut GroupContext<'_>) -> bool {
         let was_pending = self.pending.remove(id);
         if was_pending {
             desk.timers.cancel(&Timer::Pending { group: self.name.clone(), member: id.to_owned() });
@@ -72,7 +77,7 @@ impl Group {
         was_pending
     }
 
-    fn add(&mut self, id: String, token: Token, ask: &JoinAsk, desk: &mut Desk<'_>) {
+    fn add(&mut self, id: String, token: Token, ask: &JoinGroupRequest, desk: &mut GroupContext<'_>) {
         if self.members.is_empty() {
             self.protocol_type = Some(ask.protocol_type.clone());
         }
@@ -88,7 +93,12 @@ impl Group {
         self.prepare(desk);
     }
 
-    fn rejoin(&mut self, token: Token, ask: &JoinAsk, desk: &mut Desk<'_>) -> Result<(), GroupError> {
+    fn rejoin(
+        &mut self,
+        token: Token,
+        ask: &JoinGroupRequest,
+        desk: &mut GroupContext<'_>,
+    ) -> Result<(), GroupError> {
         let id = &ask.who.member;
         let is_leader = self.leader.as_ref() == Some(id);
         let member = self.members.get_mut(id).expect("its identity was checked");
@@ -111,7 +121,7 @@ impl Group {
         } else {
             let session = member.session;
             let answer = self.joined(id);
-            desk.answer(token, Answer::Join(Ok(answer)));
+            desk.answer(token, GroupResponse::Join(Ok(answer)));
             self.keep_alive(id, session, desk);
         }
         Ok(())
@@ -119,7 +129,13 @@ impl Group {
 
     /// A static member is back, under a new id: its old one is fenced. If nothing else changed, the
     /// group goes on as it was (KIP-345).
-    fn replace_static(&mut self, old: &str, token: Token, ask: &JoinAsk, desk: &mut Desk<'_>) {
+    fn replace_static(
+        &mut self,
+        old: &str,
+        token: Token,
+        ask: &JoinGroupRequest,
+        desk: &mut GroupContext<'_>,
+    ) {
         let mut member = self.members.remove(old).expect("a static member is a member");
         release(&mut member, GroupError::FencedInstanceId, desk.out);
         *desk.member_bytes -= member.bytes();
@@ -148,7 +164,7 @@ impl Group {
                 answer.members.clear();
             }
             let record = stored::group_record(self, None);
-            desk.append(vec![record], After::Answer(token, Answer::Join(Ok(answer))));
+            desk.append(vec![record], AfterAppend::Answer(token, GroupResponse::Join(Ok(answer))));
             return;
         }
         self.members.get_mut(&id).expect("just inserted").joining = Some(token);
@@ -156,7 +172,7 @@ impl Group {
     }
 
     /// Asks everybody to join again, unless that is under way.
-    pub(super) fn prepare(&mut self, desk: &mut Desk<'_>) {
+    pub(super) fn prepare(&mut self, desk: &mut GroupContext<'_>) {
         if self.state == State::CompletingRebalance {
             self.is_writing = false;
             self.answer_syncing(Err(GroupError::RebalanceInProgress), desk.out);
@@ -173,12 +189,12 @@ impl Group {
         self.complete_if_all_joined(desk);
     }
 
-    fn wait_for_joins(&mut self, wait: Duration, desk: &mut Desk<'_>) {
+    fn wait_for_joins(&mut self, wait: Duration, desk: &mut GroupContext<'_>) {
         desk.timers.set(desk.now.after(wait), Timer::Join { group: self.name.clone() });
     }
 
     /// The wait for joins may be over.
-    pub(super) fn join_time_is_over(&mut self, desk: &mut Desk<'_>) {
+    pub(super) fn join_time_is_over(&mut self, desk: &mut GroupContext<'_>) {
         if self.state != State::PreparingRebalance {
             return;
         }
@@ -194,7 +210,7 @@ impl Group {
         self.complete(desk);
     }
 
-    pub(super) fn complete_if_all_joined(&mut self, desk: &mut Desk<'_>) {
+    pub(super) fn complete_if_all_joined(&mut self, desk: &mut GroupContext<'_>) {
         let all = self.pending.is_empty() && self.members.values().all(|m| m.joining.is_some());
         let may = self.initial_until.is_none() || self.members.is_empty();
         if self.state == State::PreparingRebalance && all && may {
@@ -202,7 +218,7 @@ impl Group {
         }
     }
 
-    fn complete(&mut self, desk: &mut Desk<'_>) {
+    fn complete(&mut self, desk: &mut GroupContext<'_>) {
         self.initial_until = None;
         let gone: Vec<String> = self
             .members
@@ -223,7 +239,7 @@ impl Group {
             self.leader = None;
             self.set_state(State::Empty, desk);
             let record = stored::group_record(self, None);
-            desk.append(vec![record], After::Nothing);
+            desk.append(vec![record], AfterAppend::Nothing);
             return;
         }
         let leads = |id: &String| self.members.get(id).is_some_and(joined);
@@ -240,7 +256,7 @@ impl Group {
             member.has_synced = false;
             if let Some(token) = member.joining.take() {
                 member.is_new = false;
-                desk.answer(token, Answer::Join(Ok(answer)));
+                desk.answer(token, GroupResponse::Join(Ok(answer)));
                 self.keep_alive(&id, session, desk);
             }
         }
@@ -249,7 +265,7 @@ impl Group {
     }
 
     /// What a member of the current generation is told.
-    fn joined(&self, id: &str) -> JoinAnswer {
+    fn joined(&self, id: &str) -> JoinGroupResponse {
         let protocol = self.protocol.clone().unwrap_or_default();
         let leader = self.leader.clone().unwrap_or_default();
         let members = if leader == id {
@@ -262,7 +278,7 @@ impl Group {
         } else {
             Vec::new()
         };
-        JoinAnswer {
+        JoinGroupResponse {
             generation: self.generation,
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             protocol,
@@ -278,7 +294,7 @@ impl Group {
     }
 
     /// The wait for joins, or for syncs, ends with the states that it belongs to.
-    pub(super) fn set_state(&mut self, state: State, desk: &mut Desk<'_>) {
+    pub(super) fn set_state(&mut self, state: State, desk: &mut GroupContext<'_>) {
         self.state = state;
         self.since = desk.wall;
         if state != State::PreparingRebalance {
@@ -290,14 +306,14 @@ impl Group {
     }
 
     /// A sign of life: the member is dead only when silent for `session` from now.
-    pub(super) fn keep_alive(&mut self, id: &str, session: Duration, desk: &mut Desk<'_>) {
+    pub(super) fn keep_alive(&mut self, id: &str, session: Duration, desk: &mut GroupContext<'_>) {
         let Some(member) = self.members.get_mut(id) else { return };
         member.alive_until = desk.now.after(session);
         watch(&self.name, member, desk);
     }
 
     /// A session may be over.
-    pub(super) fn session_is_over(&mut self, id: &str, at: Instant, desk: &mut Desk<'_>) {
+    pub(super) fn session_is_over(&mut self, id: &str, at: Instant, desk: &mut GroupContext<'_>) {
         let Some(member) = self.members.get_mut(id) else { return };
         if member.watched_until != at {
             return;
@@ -315,7 +331,7 @@ impl Group {
     }
 
     /// Takes a member out, with what is kept for it.
-    fn forget(&mut self, id: &str, desk: &mut Desk<'_>) {
+    fn forget(&mut self, id: &str, desk: &mut GroupContext<'_>) {
         if let Some(member) = self.remove(id, GroupError::UnknownMemberId, desk.out) {
             *desk.member_bytes -= member.bytes();
             desk.timers.cancel_member(&self.name, id);
@@ -323,7 +339,7 @@ impl Group {
     }
 
     /// Takes a member out and lets the others share its part.
-    pub(super) fn expel(&mut self, id: &str, desk: &mut Desk<'_>) {
+    pub(super) fn expel(&mut self, id: &str, desk: &mut GroupContext<'_>) {
         self.forget(id, desk);
         match self.state {
             State::Empty => {}
@@ -334,7 +350,7 @@ impl Group {
 }
 
 /// One timer stands for each session; an earlier end needs an earlier one.
-pub(super) fn watch(group: &str, member: &mut Member, desk: &mut Desk<'_>) {
+pub(super) fn watch(group: &str, member: &mut Member, desk: &mut GroupContext<'_>) {
     if member.watched_until != Instant(0) && member.watched_until <= member.alive_until {
         return;
     }
@@ -344,7 +360,11 @@ pub(super) fn watch(group: &str, member: &mut Member, desk: &mut Desk<'_>) {
 }
 
 /// Whether a member that joins again may say more than before: not where members keep as much as they may.
-fn may_grow(member: Option<&Member>, ask: &JoinAsk, desk: &Desk<'_>) -> Result<(), GroupError> {
+fn may_grow(
+    member: Option<&Member>,
+    ask: &JoinGroupRequest,
+    desk: &GroupContext<'_>,
+) -> Result<(), GroupError> {
     let grows = member.is_none_or(|m| ask.bytes() > m.bytes());
     if grows && *desk.member_bytes > MEMBER_BYTES_MAX {
         return Err(GroupError::GroupMaxSizeReached);
@@ -352,7 +372,7 @@ fn may_grow(member: Option<&Member>, ask: &JoinAsk, desk: &Desk<'_>) -> Result<(
     Ok(())
 }
 
-fn new_id(ask: &JoinAsk) -> String {
+fn new_id(ask: &JoinGroupRequest) -> String {
     let prefix = ask.who.instance.as_deref().unwrap_or(&ask.client_id);
     format!("{prefix}-{}", ask.fresh_id)
 }

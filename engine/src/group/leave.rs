@@ -1,23 +1,27 @@
 //! LeaveGroup.
 
-use super::answer::{GroupError, LeaveAnswer};
-use super::ask::Leaver;
 use super::classic::Group;
-use super::desk::Desk;
+use super::context::GroupContext;
+use super::request::LeavingMember;
+use super::response::{GroupError, LeaveResult};
 
 impl Group {
     /// Members leave; each is told whether it was one.
-    pub(super) fn leave(&mut self, members: Vec<Leaver>, desk: &mut Desk<'_>) -> Vec<LeaveAnswer> {
+    pub(super) fn leave(
+        &mut self,
+        members: Vec<LeavingMember>,
+        desk: &mut GroupContext<'_>,
+    ) -> Vec<LeaveResult> {
         members
             .into_iter()
             .map(|leaver| {
                 let result = self.leave_one(&leaver, desk);
-                LeaveAnswer { member: leaver.member, instance: leaver.instance, result }
+                LeaveResult { member: leaver.member, instance: leaver.instance, result }
             })
             .collect()
     }
 
-    fn leave_one(&mut self, leaver: &Leaver, desk: &mut Desk<'_>) -> Result<(), GroupError> {
+    fn leave_one(&mut self, leaver: &LeavingMember, desk: &mut GroupContext<'_>) -> Result<(), GroupError> {
         let id = match &leaver.instance {
             None => leaver.member.clone(),
             Some(instance) => {

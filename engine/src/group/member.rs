@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use wire::Reader;
 
-use super::ask::{JoinAsk, Protocol};
+use super::request::{JoinGroupRequest, Protocol};
 use crate::base::{Instant, Token};
 
 /// A member.
@@ -34,7 +34,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(id: String, ask: &JoinAsk) -> Member {
+    pub(super) fn new(id: String, ask: &JoinGroupRequest) -> Member {
         Member {
             id,
             instance: ask.who.instance.clone(),
@@ -54,7 +54,7 @@ impl Member {
     }
 
     /// Takes over what a member that joins again says of itself.
-    pub(super) fn update(&mut self, ask: &JoinAsk) {
+    pub(super) fn update(&mut self, ask: &JoinGroupRequest) {
         self.client_id.clone_from(&ask.client_id);
         self.client_host.clone_from(&ask.client_host);
         self.session = ask.session;

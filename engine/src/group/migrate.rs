@@ -9,19 +9,20 @@ use std::collections::BTreeSet;
 
 use wire::stored::consumer_protocol::{Assignment, Subscription};
 
-use super::ask::Protocol;
 use super::classic::Group;
 use super::consumer::{
-    CONSUMER, Change, ClassicFace, ConsumerGroup, Holding, Member as Modern, Parts, assignment_of, parts_of,
+    CONSUMER, Change, ClassicMemberState, ConsumerGroup, CurrentAssignment, Member as Modern, PartitionSet,
+    assignment_of, parts_of,
 };
 use super::member::Member;
+use super::request::Protocol;
 use super::state::State;
 use crate::base::{Instant, WallMs};
 use crate::metadata::Image;
 
 /// Why a classic group of consumers cannot become one of the new protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Unfit {
+pub(super) enum GroupUpgradeError {
     /// A member's subscription or assignment is none of a consumer.
     Malformed,
     /// The leader's assignor says something to its members that would be lost.
@@ -29,30 +30,32 @@ pub(super) enum Unfit {
 }
 
 /// The changes that make a consumer group of a classic one.
-pub(super) fn upwards(group: &Group, image: &Image) -> Result<Vec<Change>, Unfit> {
+pub(super) fn upwards(group: &Group, image: &Image) -> Result<Vec<Change>, GroupUpgradeError> {
     let epoch = group.generation;
     // A hash of nothing: the first look at the topics is the one that counts.
     let mut changes = vec![Change::ClassicGone, Change::Epoch { epoch, hash: 0 }];
     let mut holdings = Vec::new();
-    let mut taken = Parts::new();
+    let mut taken = PartitionSet::new();
     for member in group.members.values() {
-        let protocol = member.protocols.first().ok_or(Unfit::Malformed)?;
-        let subscription = Subscription::from_bytes(&protocol.metadata).map_err(|_| Unfit::Malformed)?;
+        let protocol = member.protocols.first().ok_or(GroupUpgradeError::Malformed)?;
+        let subscription =
+            Subscription::from_bytes(&protocol.metadata).map_err(|_| GroupUpgradeError::Malformed)?;
         changes.push(Change::Member(Box::new(modern(member, &subscription))));
         let mut assigned = match group.state {
             State::Stable => {
-                let assignment = Assignment::from_bytes(&member.assignment).map_err(|_| Unfit::Malformed)?;
+                let assignment =
+                    Assignment::from_bytes(&member.assignment).map_err(|_| GroupUpgradeError::Malformed)?;
                 if !assignment.user_data.is_empty() {
-                    return Err(Unfit::CustomAssignor);
+                    return Err(GroupUpgradeError::CustomAssignor);
                 }
                 parts_of(&assignment.topics, image)
             }
-            State::Empty | State::PreparingRebalance | State::CompletingRebalance => Parts::new(),
+            State::Empty | State::PreparingRebalance | State::CompletingRebalance => PartitionSet::new(),
         };
         // An assignment may lie: each partition is somebody's once.
         assigned.retain(|key| taken.insert(*key));
         changes.push(Change::Target { member: member.id.clone(), parts: assigned.clone() });
-        let holding = Holding { epoch, previous: epoch, assigned, ..Holding::default() };
+        let holding = CurrentAssignment { epoch, previous: epoch, assigned, ..CurrentAssignment::default() };
         holdings.push(Change::Holding { member: member.id.clone(), holding });
     }
     changes.push(Change::TargetEpoch(epoch));
@@ -72,7 +75,7 @@ fn modern(member: &Member, subscription: &Subscription<'_>) -> Modern {
         principal: None,
         rebalance: member.rebalance,
         assignor: None,
-        classic: Some(ClassicFace { session: member.session, protocols: member.protocols.clone() }),
+        classic: Some(ClassicMemberState { session: member.session, protocols: member.protocols.clone() }),
     }
 }
 
@@ -84,10 +87,10 @@ pub(super) fn downwards(
     image: &Image,
     wall: WallMs,
 ) -> Option<Box<Group>> {
-    let faces: Option<Vec<(&Modern, &ClassicFace)>> =
+    let faces: Option<Vec<(&Modern, &ClassicMemberState)>> =
         group.members.values().map(|m| Some((m, m.classic.as_ref()?))).collect();
     let faces = faces.filter(|list| !list.is_empty())?;
-    let names = |face: &ClassicFace| -> BTreeSet<String> {
+    let names = |face: &ClassicMemberState| -> BTreeSet<String> {
         face.protocols.iter().map(|p: &Protocol| p.name.clone()).collect()
     };
     let common = faces.iter().map(|(_, face)| names(face)).reduce(|a, b| &a & &b)?;
@@ -101,7 +104,7 @@ pub(super) fn downwards(
         if let Some(instance) = &member.instance {
             classic.statics.insert(instance.clone(), member.id.clone());
         }
-        let nothing = Parts::new();
+        let nothing = PartitionSet::new();
         let parts = group.holdings.get(&member.id).map_or(&nothing, |h| &h.assigned);
         let subscription = face.protocols.first().map(|p| p.metadata.clone()).unwrap_or_default();
         let member = Member {

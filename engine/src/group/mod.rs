@@ -38,21 +38,21 @@
 //! - An offset commit is acknowledged only after its record is durable.
 //! - A restart loses only state that was never acknowledged.
 
-mod answer;
-mod ask;
 mod bridge;
 mod classic;
 mod consumer;
+mod context;
 mod coordinator;
-mod desk;
-mod end;
+mod deletion;
 mod join;
 mod leave;
+mod limits;
 mod member;
 mod migrate;
 mod offsets;
-mod open_offsets;
-mod settings;
+mod pending_offsets;
+mod request;
+mod response;
 mod state;
 mod steps;
 mod stored;
@@ -60,16 +60,16 @@ mod sync;
 mod timers;
 mod transactions;
 
-pub use answer::{
-    Answer, Committed, ConsumerHeartbeatAnswer, Described, DescribedConsumer, DescribedConsumerGroup,
-    DescribedMember, Effect, Fetched, GroupError, JoinAnswer, JoinedMember, LeaveAnswer, Listed,
-    OffsetResult, Refusal, SyncAnswer,
+pub use coordinator::{Coordinator, ReplayOutcome, partition_of};
+pub use request::{
+    CommitOffset, ConsumerHeartbeatRequest, GroupRequest, JoinGroupRequest, LeavingMember, MemberRef,
+    OffsetCommitRequest, Protocol, SyncGroupRequest, TransactionEnd, TxnContext,
 };
-pub use ask::{
-    Ask, CommitAsk, CommitOffset, ConsumerHeartbeatAsk, InTransaction, JoinAsk, Leaver, MemberRef, Protocol,
-    SyncAsk, TransactionEnd,
+pub use response::{
+    ConsumerHeartbeatResponse, DescribedConsumer, DescribedConsumerGroup, DescribedMember, Effect,
+    FetchedOffsets, GroupDescription, GroupError, GroupListing, GroupRejection, GroupResponse,
+    JoinGroupResponse, JoinedMember, LeaveResult, OffsetAndMetadata, OffsetResult, SyncGroupResponse,
 };
-pub use coordinator::{Coordinator, Replayed, partition_of};
 pub use state::State;
 
 pub use crate::base::{AppendId, Token};

@@ -1,13 +1,13 @@
 //! Committed offsets.
 
-use super::answer::{Answer, Committed, Effect, GroupError, OffsetResult};
-use super::ask::{CommitAsk, CommitOffset};
 use super::classic::Group;
+use super::context::{AfterAppend, GroupContext, Record};
 use super::coordinator::Coordinator;
-use super::desk::{After, Desk, Record};
-use super::settings::{METADATA_BYTES_MAX, OFFSETS_PER_GROUP_MAX};
+use super::limits::{METADATA_BYTES_MAX, OFFSETS_PER_GROUP_MAX};
+use super::request::{CommitOffset, OffsetCommitRequest};
+use super::response::{Effect, GroupError, GroupResponse, OffsetAndMetadata, OffsetResult};
 use super::state::State;
-use super::{open_offsets, stored};
+use super::{pending_offsets, stored};
 use crate::base::{Bug, PartitionKey, Token, WallMs, planted};
 
 impl Coordinator {
@@ -28,9 +28,9 @@ impl Coordinator {
 
 impl Group {
     /// Offsets to keep: the answer waits until they are durable.
-    pub(super) fn commit(&mut self, token: Token, ask: CommitAsk, desk: &mut Desk<'_>) {
+    pub(super) fn commit(&mut self, token: Token, ask: OffsetCommitRequest, desk: &mut GroupContext<'_>) {
         if let Err(error) = self.may_commit(&ask, desk) {
-            desk.answer(token, Answer::Commit(vec![Err(error); ask.offsets.len()]));
+            desk.answer(token, GroupResponse::Commit(vec![Err(error); ask.offsets.len()]));
             return;
         }
         let keep = |ms| desk.wall.0.saturating_add(i64::try_from(ms).unwrap_or(i64::MAX));
@@ -47,18 +47,18 @@ impl Group {
             }
         }
         if records.is_empty() {
-            desk.answer(token, Answer::Commit(results));
+            desk.answer(token, GroupResponse::Commit(results));
             return;
         }
         if planted(Bug::CommitTooEarly) {
             self.committed(kept, desk.wall, expires);
-            desk.append(records, After::Nothing);
-            desk.answer(token, Answer::Commit(results));
+            desk.append(records, AfterAppend::Nothing);
+            desk.answer(token, GroupResponse::Commit(results));
             return;
         }
         let (group, at) = (self.name.clone(), desk.wall);
         let transaction = ask.transaction.map(|transaction| transaction.producer);
-        let after = After::Committed { token, group, offsets: kept, results, at, expires, transaction };
+        let after = AfterAppend::Committed { token, group, offsets: kept, results, at, expires, transaction };
         match ask.transaction {
             None => desk.append(records, after),
             Some(transaction) => {
@@ -68,7 +68,11 @@ impl Group {
         }
     }
 
-    fn may_commit(&mut self, ask: &CommitAsk, desk: &mut Desk<'_>) -> Result<(), GroupError> {
+    fn may_commit(
+        &mut self,
+        ask: &OffsetCommitRequest,
+        desk: &mut GroupContext<'_>,
+    ) -> Result<(), GroupError> {
         if ask.who.generation < 0 && self.is_empty() {
             // From outside of the group: an assigned consumer, or an admin.
             return Ok(());
@@ -99,7 +103,7 @@ impl Group {
         }
     }
 
-    fn admit(&self, offset: &CommitOffset, desk: &Desk<'_>) -> OffsetResult {
+    fn admit(&self, offset: &CommitOffset, desk: &GroupContext<'_>) -> OffsetResult {
         if offset.metadata.len() > desk.settings.metadata_bytes_max.min(METADATA_BYTES_MAX) {
             return Err(GroupError::OffsetMetadataTooLarge);
         }
@@ -112,7 +116,7 @@ impl Group {
 
     /// Durable offsets become what is committed.
     pub(super) fn committed(&mut self, offsets: Vec<CommitOffset>, at: WallMs, expires: Option<i64>) {
-        self.offsets.extend(open_offsets::committed(offsets, at, expires));
+        self.offsets.extend(pending_offsets::committed(offsets, at, expires));
     }
 
     /// Offsets that nobody has used for as long as they are kept (KIP-211). Where a client said how long that is,
@@ -127,7 +131,7 @@ impl Group {
             (Some(kind), State::Stable) if kind == "consumer" => (true, true),
             _ => return Vec::new(),
         };
-        let over = |(_, committed): &(&(String, i32), &Committed)| match committed.expires {
+        let over = |(_, committed): &(&(String, i32), &OffsetAndMetadata)| match committed.expires {
             Some(at) => wall.0 >= at,
             None => is_left && old(committed.timestamp),
         };

@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::answer::{Answer, Effect, GroupError, LeaveAnswer, Refusal};
-use super::ask::{Ask, ConsumerHeartbeatAsk};
-use super::consumer::{self, Change, ConsumerGroup, Place, Step};
+use super::consumer::{self, Change, ConsumerGroup, Step, StepContext};
+use super::context::AfterAppend;
 use super::coordinator::Coordinator;
-use super::desk::After;
-use super::settings::{
+use super::limits::{
     EXPELLED_MAX, GROUPS_MAX, MEMBER_BYTES_MAX, RETRY, WAITING_BYTES_MAX, WAITING_PER_GROUP_MAX,
 };
+use super::request::{ConsumerHeartbeatRequest, GroupRequest};
+use super::response::{Effect, GroupError, GroupRejection, GroupResponse, LeaveResult};
 use super::stored;
 use crate::base::{Bug, Instant, Now, Token, WallMs, planted};
 
@@ -27,9 +27,18 @@ enum Plan {
 
 impl Coordinator {
     /// Lets a request through unless its group is in the middle of a step: then it waits.
-    pub(super) fn in_turn(&mut self, now: Now, token: Token, ask: Ask, out: &mut Vec<Effect>) -> Option<Ask> {
+    pub(super) fn in_turn(
+        &mut self,
+        now: Now,
+        token: Token,
+        ask: GroupRequest,
+        out: &mut Vec<Effect>,
+    ) -> Option<GroupRequest> {
         // Commits stand for themselves; they are checked against what is durable.
-        if matches!(ask, Ask::Commit(_) | Ask::EndTransaction(_) | Ask::DeleteOffsets { .. }) {
+        if matches!(
+            ask,
+            GroupRequest::Commit(_) | GroupRequest::EndTransaction(_) | GroupRequest::DeleteOffsets { .. }
+        ) {
             return Some(ask);
         }
         let waiting_bytes = self.waiting_bytes;
@@ -41,7 +50,7 @@ impl Coordinator {
             return None;
         }
         // It must not die while it waits for us.
-        if let (Ask::ConsumerHeartbeat(ask), Some(consumer)) = (&ask, &mut group.consumer) {
+        if let (GroupRequest::ConsumerHeartbeat(ask), Some(consumer)) = (&ask, &mut group.consumer) {
             consumer.keep_alive(&ask.group, &ask.member, desk.settings, desk.now, desk.timers);
         }
         group.waiting.push_back((token, ask));
@@ -50,13 +59,13 @@ impl Coordinator {
     }
 
     /// Lets a request wait behind the others until the step is made that comes next.
-    pub(super) fn wait(&mut self, name: &str, token: Token, ask: Ask) {
+    pub(super) fn wait(&mut self, name: &str, token: Token, ask: GroupRequest) {
         self.waiting_bytes += ask.bytes();
         self.groups.get_mut(name).expect("it takes a step").waiting.push_back((token, ask));
     }
 
     /// Everybody who waits for a group.
-    fn take_waiting(&mut self, name: &str) -> VecDeque<(Token, Ask)> {
+    fn take_waiting(&mut self, name: &str) -> VecDeque<(Token, GroupRequest)> {
         let waiting = self.groups.get_mut(name).map(|g| std::mem::take(&mut g.waiting)).unwrap_or_default();
         self.waiting_bytes -= waiting.iter().map(|(_, ask)| ask.bytes()).sum::<usize>();
         waiting
@@ -67,7 +76,7 @@ impl Coordinator {
         &mut self,
         now: Now,
         token: Token,
-        ask: &ConsumerHeartbeatAsk,
+        ask: &ConsumerHeartbeatRequest,
         out: &mut Vec<Effect>,
     ) {
         let steady = self.timers.steady(now.mono);
@@ -81,10 +90,10 @@ impl Coordinator {
         match planned {
             Ok(Plan::Step(step)) => self.take(now, Some(token), &ask.group, step, out),
             Ok(Plan::Upgrade(changes)) => {
-                self.wait(&ask.group, token, Ask::ConsumerHeartbeat(ask.clone()));
+                self.wait(&ask.group, token, GroupRequest::ConsumerHeartbeat(ask.clone()));
                 self.take(now, None, &ask.group, Step { changes, ..Step::default() }, out);
             }
-            Err(refusal) => out.push(Effect::Answer(token, Answer::ConsumerHeartbeat(Err(refusal)))),
+            Err(refusal) => out.push(Effect::Answer(token, GroupResponse::ConsumerHeartbeat(Err(refusal)))),
         }
     }
 
@@ -93,7 +102,7 @@ impl Coordinator {
     pub(super) fn look_for_patterns(
         &mut self,
         name: &str,
-        ask: Option<&ConsumerHeartbeatAsk>,
+        ask: Option<&ConsumerHeartbeatRequest>,
         steady: Instant,
     ) {
         let mut wanted: BTreeSet<String> = BTreeSet::new();
@@ -118,11 +127,11 @@ impl Coordinator {
         self.groups.get(name).is_some_and(|g| g.consumer.is_some())
     }
 
-    fn plan_heartbeat(&mut self, now: Now, ask: &ConsumerHeartbeatAsk) -> Result<Step, Refusal> {
+    fn plan_heartbeat(&mut self, now: Now, ask: &ConsumerHeartbeatRequest) -> Result<Step, GroupRejection> {
         let steady = self.timers.steady(now.mono);
         let place = self.place(steady, now.wall);
         let missing = |text: &str| {
-            Err(Refusal::new(GroupError::GroupIdNotFound, format!("Group {} {text}", ask.group)))
+            Err(GroupRejection::new(GroupError::GroupIdNotFound, format!("Group {} {text}", ask.group)))
         };
         let fresh = ConsumerGroup::default();
         let group = self.groups.get(&ask.group);
@@ -130,7 +139,7 @@ impl Coordinator {
         let consumer = match group {
             None if ask.epoch != 0 => return missing("not found."),
             None if self.groups.len() >= GROUPS_MAX => {
-                return Err(Refusal::new(GroupError::CoordinatorNotAvailable, String::new()));
+                return Err(GroupRejection::new(GroupError::CoordinatorNotAvailable, String::new()));
             }
             None => &fresh,
             Some(group) => match &group.consumer {
@@ -147,8 +156,8 @@ impl Coordinator {
         Ok(step)
     }
 
-    pub(super) fn place(&self, steady: Instant, wall: WallMs) -> Place<'_> {
-        Place {
+    pub(super) fn place(&self, steady: Instant, wall: WallMs) -> StepContext<'_> {
+        StepContext {
             image: &self.image,
             authorizer: self.authorizer.as_deref(),
             patterns: &self.patterns,
@@ -175,7 +184,7 @@ impl Coordinator {
         let mut records: Vec<_> = step.changes.iter().map(|change| change.to_record(name)).collect();
         records.extend(step.becomes.as_deref().map(|group| stored::group_record(group, None)));
         let (_, mut desk) = self.desk(now, out);
-        desk.append(records, After::Stepped { token, group: name.to_owned(), step });
+        desk.append(records, AfterAppend::Stepped { token, group: name.to_owned(), step });
     }
 
     /// A step that changes nothing. Whoever waits is not asked here: [`Coordinator::go_on`] does that,
@@ -297,7 +306,7 @@ impl Coordinator {
             self.open.pass_over_all(name);
         }
         if let Some(token) = token {
-            out.push(Effect::Answer(token, Answer::Delete(result)));
+            out.push(Effect::Answer(token, GroupResponse::Delete(result)));
         }
         for (token, ask) in waiting {
             self.ask(now, token, ask, out);
@@ -376,23 +385,25 @@ impl Coordinator {
 }
 
 /// The answer that refuses a request.
-fn refused(ask: &Ask, error: GroupError, text: String) -> Answer {
+fn refused(ask: &GroupRequest, error: GroupError, text: String) -> GroupResponse {
     match ask {
-        Ask::Join(ask) => Answer::Join(Err((error, ask.who.member.clone()))),
-        Ask::Sync(_) => Answer::Sync(Err(error)),
-        Ask::Heartbeat(_) => Answer::Heartbeat(Err(error)),
-        Ask::ConsumerHeartbeat(_) => Answer::ConsumerHeartbeat(Err(Refusal::new(error, text))),
-        Ask::Leave { members, .. } => {
-            let told = |l: &super::ask::Leaver| LeaveAnswer {
+        GroupRequest::Join(ask) => GroupResponse::Join(Err((error, ask.who.member.clone()))),
+        GroupRequest::Sync(_) => GroupResponse::Sync(Err(error)),
+        GroupRequest::Heartbeat(_) => GroupResponse::Heartbeat(Err(error)),
+        GroupRequest::ConsumerHeartbeat(_) => {
+            GroupResponse::ConsumerHeartbeat(Err(GroupRejection::new(error, text)))
+        }
+        GroupRequest::Leave { members, .. } => {
+            let told = |l: &super::request::LeavingMember| LeaveResult {
                 member: l.member.clone(),
                 instance: l.instance.clone(),
                 result: Err(error),
             };
-            Answer::Leave(Ok(members.iter().map(told).collect()))
+            GroupResponse::Leave(Ok(members.iter().map(told).collect()))
         }
-        Ask::Commit(ask) => Answer::Commit(vec![Err(error); ask.offsets.len()]),
-        Ask::EndTransaction(_) => Answer::EndTransaction(Err(error)),
-        Ask::Delete { .. } => Answer::Delete(Err(error)),
-        Ask::DeleteOffsets { .. } => Answer::DeleteOffsets(Err(error)),
+        GroupRequest::Commit(ask) => GroupResponse::Commit(vec![Err(error); ask.offsets.len()]),
+        GroupRequest::EndTransaction(_) => GroupResponse::EndTransaction(Err(error)),
+        GroupRequest::Delete { .. } => GroupResponse::Delete(Err(error)),
+        GroupRequest::DeleteOffsets { .. } => GroupResponse::DeleteOffsets(Err(error)),
     }
 }

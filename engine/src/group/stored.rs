@@ -7,11 +7,11 @@ use bytes::Bytes;
 use wire::DecodeError;
 use wire::stored::group::{GroupKey, GroupValue, Key, MemberValue, OffsetKey, OffsetValue};
 
-use super::answer::Committed;
-use super::ask::{CommitOffset, Protocol};
 use super::classic::Group;
-use super::desk::Record;
+use super::context::Record;
 use super::member::Member;
+use super::request::{CommitOffset, Protocol};
+use super::response::OffsetAndMetadata;
 use super::state::State;
 use crate::base::{Bug, Instant, WallMs, planted};
 
@@ -75,9 +75,9 @@ pub(super) fn group_record(group: &Group, assignments: Option<&[(String, Bytes)]
 }
 
 /// The offset that a record holds.
-pub(super) fn committed(value: &[u8]) -> Result<Committed, DecodeError> {
+pub(super) fn committed(value: &[u8]) -> Result<OffsetAndMetadata, DecodeError> {
     let value = OffsetValue::from_bytes(value)?;
-    Ok(Committed {
+    Ok(OffsetAndMetadata {
         offset: value.offset,
         leader_epoch: value.leader_epoch,
         metadata: value.metadata.to_owned(),

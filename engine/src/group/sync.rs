@@ -2,24 +2,29 @@
 
 use bytes::Bytes;
 
-use super::answer::{Answer, GroupError, SyncAnswer};
-use super::ask::{MemberRef, SyncAsk};
 use super::classic::Group;
-use super::desk::{After, Desk};
-use super::settings::ASSIGNED_BYTES_MAX;
+use super::context::{AfterAppend, GroupContext};
+use super::limits::ASSIGNED_BYTES_MAX;
+use super::request::{MemberRef, SyncGroupRequest};
+use super::response::{GroupError, GroupResponse, SyncGroupResponse};
 use super::state::State;
 use super::stored;
 use crate::base::Token;
 
 impl Group {
     /// A member asks for its part; the leader brings all of them.
-    pub(super) fn sync(&mut self, token: Token, ask: SyncAsk, desk: &mut Desk<'_>) {
+    pub(super) fn sync(&mut self, token: Token, ask: SyncGroupRequest, desk: &mut GroupContext<'_>) {
         if let Err(error) = self.try_sync(token, ask, desk) {
-            desk.answer(token, Answer::Sync(Err(error)));
+            desk.answer(token, GroupResponse::Sync(Err(error)));
         }
     }
 
-    fn try_sync(&mut self, token: Token, ask: SyncAsk, desk: &mut Desk<'_>) -> Result<(), GroupError> {
+    fn try_sync(
+        &mut self,
+        token: Token,
+        ask: SyncGroupRequest,
+        desk: &mut GroupContext<'_>,
+    ) -> Result<(), GroupError> {
         self.check(&ask.who)?;
         let differs = |asked: &Option<String>, ours: &Option<String>| asked.is_some() && asked != ours;
         if differs(&ask.protocol_type, &self.protocol_type) || differs(&ask.protocol, &self.protocol) {
@@ -33,17 +38,17 @@ impl Group {
             State::PreparingRebalance => return Err(GroupError::RebalanceInProgress),
             State::Stable => {
                 member.has_synced = true;
-                let answer = SyncAnswer {
+                let answer = SyncGroupResponse {
                     protocol_type: self.protocol_type.clone().unwrap_or_default(),
                     protocol: self.protocol.clone().unwrap_or_default(),
                     assignment: member.assignment.clone(),
                 };
-                desk.answer(token, Answer::Sync(Ok(answer)));
+                desk.answer(token, GroupResponse::Sync(Ok(answer)));
             }
             State::CompletingRebalance => {
                 member.has_synced = true;
                 if let Some(before) = member.syncing.replace(token) {
-                    desk.answer(before, Answer::Sync(Err(GroupError::RebalanceInProgress)));
+                    desk.answer(before, GroupResponse::Sync(Err(GroupError::RebalanceInProgress)));
                 }
                 if self.leader.as_ref() == Some(id) && !self.is_writing {
                     let bytes = ask.assignments.iter().map(|(_, part)| part.len()).sum::<usize>();
@@ -55,7 +60,7 @@ impl Group {
                     let record = stored::group_record(self, Some(&ask.assignments));
                     let (group, generation) = (self.name.clone(), self.generation);
                     let assignments = ask.assignments;
-                    desk.append(vec![record], After::Assigned { group, generation, assignments });
+                    desk.append(vec![record], AfterAppend::Assigned { group, generation, assignments });
                 }
             }
         }
@@ -69,7 +74,7 @@ impl Group {
         generation: i32,
         assignments: Vec<(String, Bytes)>,
         result: Result<(), GroupError>,
-        desk: &mut Desk<'_>,
+        desk: &mut GroupContext<'_>,
     ) {
         if self.state != State::CompletingRebalance || self.generation != generation || !self.is_writing {
             return;
@@ -100,7 +105,7 @@ impl Group {
     }
 
     /// Members that joined but never asked for their part are out.
-    pub(super) fn sync_time_is_over(&mut self, desk: &mut Desk<'_>) {
+    pub(super) fn sync_time_is_over(&mut self, desk: &mut GroupContext<'_>) {
         if !matches!(self.state, State::CompletingRebalance | State::Stable) {
             return;
         }
@@ -112,7 +117,11 @@ impl Group {
     }
 
     /// A member is alive.
-    pub(super) fn heartbeat(&mut self, who: &MemberRef, desk: &mut Desk<'_>) -> Result<(), GroupError> {
+    pub(super) fn heartbeat(
+        &mut self,
+        who: &MemberRef,
+        desk: &mut GroupContext<'_>,
+    ) -> Result<(), GroupError> {
         self.check(who)?;
         let session = self.members[&who.member].session;
         self.keep_alive(&who.member, session, desk);

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::settings::{PAUSE, TIMERS_MAX};
+use super::limits::{PAUSE, TIMERS_MAX};
 use crate::base::{Instant, Site, buggify};
 
 /// Whose time may be over.

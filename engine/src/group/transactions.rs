@@ -1,15 +1,15 @@
 //! How transactions end in which offsets were committed.
 
-use super::answer::{Answer, Effect, GroupError};
-use super::ask::TransactionEnd;
+use super::context::AfterAppend;
 use super::coordinator::Coordinator;
-use super::desk::After;
+use super::request::TransactionEnd;
+use super::response::{Effect, GroupError, GroupResponse};
 use crate::base::{Bug, ProducerId, Token, WallMs, planted};
 
 impl Coordinator {
     /// A producer's transaction ends in this partition. The answer comes when that is safe.
     pub(super) fn end_transaction(&mut self, token: Token, end: TransactionEnd, out: &mut Vec<Effect>) {
-        let id = self.appends.push(After::Ended { token, end });
+        let id = self.appends.push(AfterAppend::Ended { token, end });
         out.push(Effect::AppendEnd(id, end));
     }
 
@@ -32,7 +32,7 @@ impl Coordinator {
         if result.is_ok() {
             self.replay_end(end.producer, end.committed);
         }
-        out.push(Effect::Answer(token, Answer::EndTransaction(result)));
+        out.push(Effect::Answer(token, GroupResponse::EndTransaction(result)));
     }
 
     /// Whether an offset that a group has committed may be another one as soon as a transaction ends.

@@ -146,11 +146,11 @@ impl Credits {
         Credit { credits: self.clone(), bytes, account }
     }
 
-    fn join(&self, queue: usize) -> Place<'_> {
+    fn join(&self, queue: usize) -> WaiterSlot<'_> {
         let ticket = self.next_ticket.replace(self.next_ticket.get() + 1);
         let queue = &self.queues[queue];
         queue.borrow_mut().push_back(ticket);
-        Place { credits: self, queue, ticket }
+        WaiterSlot { credits: self, queue, ticket }
     }
 }
 
@@ -183,19 +183,19 @@ impl Drop for Credit {
 }
 
 /// A waiting reader's place in a queue, given up when its future ends or is dropped.
-struct Place<'a> {
+struct WaiterSlot<'a> {
     credits: &'a Credits,
     queue: &'a RefCell<VecDeque<u64>>,
     ticket: u64,
 }
 
-impl Place<'_> {
+impl WaiterSlot<'_> {
     fn is_first(&self) -> bool {
         self.queue.borrow().front() == Some(&self.ticket)
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for WaiterSlot<'_> {
     fn drop(&mut self) {
         self.queue.borrow_mut().retain(|ticket| *ticket != self.ticket);
         self.credits.freed.notify();

@@ -8,19 +8,19 @@
 //! Sequential tasks, such as the commit loop, segment writing and recovery, are `async` and use [`Disk`]. State
 //! machines are synchronous and never use it.
 
-mod again;
 mod credit;
 mod network;
 mod presence;
+mod rewrite;
 mod runtime;
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
-pub(crate) use again::write_again;
 pub use credit::{Credit, Credits};
 pub use network::{Address, Link, LinkError, Network};
-pub use presence::{FileId, Loss, Seen, loss};
+pub use presence::{FileId, PathLoss, PathState, loss};
+pub(crate) use rewrite::write_again;
 pub use runtime::{Chunk, Loan, Runtime};
 
 use crate::base::{CoreId, Instant, PartitionKey, TopicId};

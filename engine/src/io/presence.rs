@@ -22,7 +22,7 @@ pub struct FileId {
 
 /// What lies at a path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Seen {
+pub enum PathState {
     /// This.
     File(FileId),
     /// Nothing.
@@ -33,7 +33,7 @@ pub enum Seen {
 
 /// How a part of the data directory was lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Loss {
+pub enum PathLoss {
     /// Its path leads nowhere.
     #[error("no longer exists: it was removed, renamed or unmounted")]
     Gone,
@@ -47,13 +47,13 @@ pub enum Loss {
 
 /// Whether what was opened at a path is lost.
 #[must_use]
-pub fn loss(opened: FileId, seen: Seen) -> Option<Loss> {
+pub fn loss(opened: FileId, seen: PathState) -> Option<PathLoss> {
     match seen {
-        Seen::File(now) if now == opened => None,
-        Seen::File(now) if now.device == opened.device => Some(Loss::Replaced),
-        Seen::File(_) => Some(Loss::Covered),
-        Seen::Nothing => Some(Loss::Gone),
-        Seen::Unknown => None,
+        PathState::File(now) if now == opened => None,
+        PathState::File(now) if now.device == opened.device => Some(PathLoss::Replaced),
+        PathState::File(_) => Some(PathLoss::Covered),
+        PathState::Nothing => Some(PathLoss::Gone),
+        PathState::Unknown => None,
     }
 }
 
@@ -65,12 +65,12 @@ mod tests {
     fn only_the_same_inode_of_the_same_file_system_is_the_same() {
         let opened = FileId { device: 7, inode: 12 };
         for (seen, lost) in [
-            (Seen::File(opened), None),
-            (Seen::File(FileId { inode: 13, ..opened }), Some(Loss::Replaced)),
+            (PathState::File(opened), None),
+            (PathState::File(FileId { inode: 13, ..opened }), Some(PathLoss::Replaced)),
             // A root directory has the same number on each file system.
-            (Seen::File(FileId { device: 8, ..opened }), Some(Loss::Covered)),
-            (Seen::Nothing, Some(Loss::Gone)),
-            (Seen::Unknown, None),
+            (PathState::File(FileId { device: 8, ..opened }), Some(PathLoss::Covered)),
+            (PathState::Nothing, Some(PathLoss::Gone)),
+            (PathState::Unknown, None),
         ] {
             assert_eq!(loss(opened, seen), lost, "{seen:?}");
         }

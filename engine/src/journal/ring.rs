@@ -101,7 +101,7 @@ impl JournalRing {
     }
 
     /// Prevents reuse of the file that [`JournalRing::advance`] has just sealed. The pin lasts until
-    /// [`JournalRing::unpin`], or until the active file has failed and a checkpoint covers it.
+    /// [`JournalRing::unpin`], or until the active file has failed and a checkpoint covers the failed file.
     ///
     /// Returns false if another file is still pinned or there is no file to pin.
     pub fn pin_previous(&mut self) -> bool {

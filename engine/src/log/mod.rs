@@ -12,13 +12,13 @@
 //!   panic.
 
 pub mod cleaner;
+pub mod corruption;
 mod cursor;
-pub mod damage;
 pub mod epochs;
 #[cfg(test)]
 mod fixture;
 pub mod index;
-pub mod intact;
+pub mod integrity;
 pub mod names;
 pub mod producers;
 pub mod repair;
@@ -28,8 +28,8 @@ pub mod scrub;
 pub mod segments;
 pub mod times;
 
+pub use corruption::{CorruptRange, CorruptRanges, CorruptionCause};
 pub use cursor::Malformed;
-pub use damage::{Cause, DamagedRange, Damages};
 pub use epochs::{EpochEnd, LeaderEpochs};
 pub use index::{AbortedTxn, IndexSearch, IndexTail};
 pub use producers::ProducerTable;

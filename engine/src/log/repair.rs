@@ -5,21 +5,21 @@
 //! against the log as everything is that is read, and fits only where the range begins, so nothing that comes
 //! from outside can put a record where another was.
 
-use super::damage::{Cause, DamagedRange};
+use super::corruption::{CorruptRange, CorruptionCause};
 use super::epochs::LeaderEpochs;
-use super::intact::{self, Expectation, Stop};
+use super::integrity::{self, Expectation, IntegrityStop};
 use crate::base::Offset;
 
 /// Why a piece is not put back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Misfit {
+pub enum RepairMismatch {
     /// What begins at this byte of the piece is not a whole batch that holds and belongs here.
     #[error("invalid batch at byte {at} of the repair data: {}", .cause.name())]
     Batch {
         /// In bytes from the piece's start.
         at: usize,
         /// What does not hold.
-        cause: Cause,
+        cause: CorruptionCause,
     },
     /// The piece ends within a batch, or is empty.
     #[error("the repair data ends within a batch")]
@@ -51,25 +51,32 @@ pub struct Patch {
     /// The offset behind them.
     pub next: Offset,
     /// What is damaged still; `None` if that was all.
-    pub rest: Option<DamagedRange>,
+    pub rest: Option<CorruptRange>,
 }
 
 /// Fits a piece to the beginning of a range. `gaps` says that the log was compacted: there its last offsets
 /// may be missing.
 ///
 /// # Errors
-/// See [`Misfit`].
-pub fn fit(range: &DamagedRange, piece: &[u8], gaps: bool, epochs: &LeaderEpochs) -> Result<Patch, Misfit> {
+/// See [`RepairMismatch`].
+pub fn fit(
+    range: &CorruptRange,
+    piece: &[u8],
+    gaps: bool,
+    epochs: &LeaderEpochs,
+) -> Result<Patch, RepairMismatch> {
     let (position, range_end) = (u64::from(range.position), u64::from(range.end_position));
     let piece_end = position + piece.len() as u64;
     let expectation = Expectation { next: range.first, below: Offset(i64::MAX), gaps, epochs };
     // Beyond the range its own bytes are not judged: where they end is, below.
-    let checked = intact::check(&[piece], position, piece_end.max(range_end), piece.len(), expectation);
+    let checked = integrity::check(&[piece], position, piece_end.max(range_end), piece.len(), expectation);
     match checked.stop {
-        Stop::Flaw(cause) => return Err(Misfit::Batch { at: checked.bytes, cause }),
-        Stop::More(_) => return Err(Misfit::Short),
-        Stop::End if checked.bytes < piece.len() || piece.is_empty() => return Err(Misfit::Short),
-        Stop::End => {}
+        IntegrityStop::Flaw(cause) => return Err(RepairMismatch::Batch { at: checked.bytes, cause }),
+        IntegrityStop::More(_) => return Err(RepairMismatch::Short),
+        IntegrityStop::End if checked.bytes < piece.len() || piece.is_empty() => {
+            return Err(RepairMismatch::Short);
+        }
+        IntegrityStop::End => {}
     }
     let next = checked.next;
     let ends = if piece_end == range_end {
@@ -78,9 +85,14 @@ pub fn fit(range: &DamagedRange, piece: &[u8], gaps: bool, epochs: &LeaderEpochs
         piece_end < range_end && next < range.end
     };
     if !ends {
-        return Err(Misfit::End { next, position: piece_end, end: range.end, end_position: range_end });
+        return Err(RepairMismatch::End {
+            next,
+            position: piece_end,
+            end: range.end,
+            end_position: range_end,
+        });
     }
-    let rest = DamagedRange { position: piece_end as u32, first: next, ..*range };
+    let rest = CorruptRange { position: piece_end as u32, first: next, ..*range };
     let rest = (piece_end < range_end).then_some(rest);
     Ok(Patch { position, end_position: piece_end, next, rest })
 }
@@ -101,16 +113,16 @@ mod tests {
     }
 
     /// The batches 41 to 43 of a segment, damaged.
-    fn damaged() -> (DamagedRange, Vec<u8>, LeaderEpochs) {
+    fn damaged() -> (CorruptRange, Vec<u8>, LeaderEpochs) {
         let bytes: Vec<u8> = (41..44).flat_map(|offset| batch(offset, 2)).collect();
-        let range = DamagedRange {
+        let range = CorruptRange {
             segment: Offset(40),
             position: 100,
             end_position: 100 + bytes.len() as u32,
             first: Offset(41),
             end: Offset(44),
             found_at: WallMs(9),
-            cause: Cause::Checksum,
+            cause: CorruptionCause::Checksum,
         };
         let mut epochs = LeaderEpochs::new();
         epochs.assign(LeaderEpoch(2), Offset(30));
@@ -146,15 +158,26 @@ mod tests {
             rotten[each + at] ^= 0x10;
             refused(&rotten);
         }
-        assert_eq!(refused(&[]), Misfit::Short);
-        assert_eq!(refused(&bytes[..each + 5]), Misfit::Short);
-        assert_eq!(refused(&bytes[each..]), Misfit::Batch { at: 0, cause: Cause::Misplaced }, "others");
+        assert_eq!(refused(&[]), RepairMismatch::Short);
+        assert_eq!(refused(&bytes[..each + 5]), RepairMismatch::Short);
+        assert_eq!(
+            refused(&bytes[each..]),
+            RepairMismatch::Batch { at: 0, cause: CorruptionCause::Misplaced },
+            "others"
+        );
         let older: Vec<u8> = (41..44).flat_map(|offset| batch(offset, 1)).collect();
-        assert_eq!(refused(&older), Misfit::Batch { at: 0, cause: Cause::Misplaced }, "of an older leader");
+        assert_eq!(
+            refused(&older),
+            RepairMismatch::Batch { at: 0, cause: CorruptionCause::Misplaced },
+            "of an older leader"
+        );
         let longer: Vec<u8> = (41..45).flat_map(|offset| batch(offset, 2)).collect();
-        assert!(matches!(refused(&longer), Misfit::End { next: Offset(45), .. }));
+        assert!(matches!(refused(&longer), RepairMismatch::End { next: Offset(45), .. }));
         let mut short = range;
         short.end_position += 7;
-        assert!(matches!(fit(&short, &bytes, false, &epochs), Err(Misfit::End { .. })), "of another length");
+        assert!(
+            matches!(fit(&short, &bytes, false, &epochs), Err(RepairMismatch::End { .. })),
+            "of another length"
+        );
     }
 }

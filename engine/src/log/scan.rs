@@ -12,7 +12,7 @@ use crate::record::{BatchHeader, HEADER_BYTES, MAGIC};
 /// No whole batch begins at this position of the segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("no valid batch at position {position}")]
-pub struct Damaged {
+pub struct CorruptBatch {
     /// Where, in bytes from the segment's start.
     pub position: u64,
 }
@@ -37,7 +37,7 @@ pub fn flaw(header: &BatchHeader, left: u64, least: Offset) -> Option<&'static s
 
 /// A batch as its header describes it.
 #[derive(Clone, Copy, Debug)]
-pub struct Found {
+pub struct ScannedBatch {
     /// Where it begins, in bytes from the segment's start.
     pub position: u64,
     /// Its whole length.
@@ -50,7 +50,7 @@ pub struct Found {
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
     /// A header. The whole batch may reach beyond the slices, never beyond `end`.
-    Batch(Found),
+    Batch(ScannedBatch),
     /// The slices end before the header that begins here does: read on from here.
     More {
         /// The next header's position.
@@ -62,7 +62,7 @@ pub enum Step {
 
 /// A walk from one batch's start to the next.
 #[derive(Debug)]
-pub struct Walk<'a, S> {
+pub struct HeaderScanner<'a, S> {
     slices: &'a [S],
     /// Position of `slices[0]`'s first byte not passed yet.
     from: u64,
@@ -72,25 +72,25 @@ pub struct Walk<'a, S> {
     least: Offset,
 }
 
-impl<'a, S: Deref<Target = [u8]>> Walk<'a, S> {
+impl<'a, S: Deref<Target = [u8]>> HeaderScanner<'a, S> {
     /// A walk over the bytes of a segment from `position` on, where a batch begins. `end` is where
     /// the segment's valid bytes end: no batch may reach beyond it. `base` is an offset that the
     /// first batch may not lie below (the segment's base offset).
     #[must_use]
-    pub fn new(slices: &'a [S], position: u64, end: u64, base: Offset) -> Walk<'a, S> {
-        Walk { slices, from: position, skip: 0, position, end, least: base }
+    pub fn new(slices: &'a [S], position: u64, end: u64, base: Offset) -> HeaderScanner<'a, S> {
+        HeaderScanner { slices, from: position, skip: 0, position, end, least: base }
     }
 
     /// The next batch. After `More`, `End` or an error the walk stays where it is.
     ///
     /// # Errors
-    /// [`Damaged`] if the header's magic, length or offsets cannot be true.
+    /// [`CorruptBatch`] if the header's magic, length or offsets cannot be true.
     #[expect(clippy::should_implement_trait, reason = "it is an iterator of results with three outcomes")]
-    pub fn next(&mut self) -> Result<Step, Damaged> {
+    pub fn next(&mut self) -> Result<Step, CorruptBatch> {
         if self.position >= self.end {
             return Ok(Step::End);
         }
-        let damaged = Damaged { position: self.position };
+        let damaged = CorruptBatch { position: self.position };
         let left = self.end - self.position;
         if left < HEADER_BYTES as u64 {
             return Err(damaged);
@@ -100,7 +100,7 @@ impl<'a, S: Deref<Target = [u8]>> Walk<'a, S> {
             return Err(damaged);
         }
         let bytes = header.total_bytes().ok_or(damaged)?;
-        let found = Found { position: self.position, bytes, header };
+        let found = ScannedBatch { position: self.position, bytes, header };
         self.least = header.next_offset();
         self.position += bytes as u64;
         Ok(Step::Batch(found))
@@ -140,18 +140,18 @@ impl<'a, S: Deref<Target = [u8]>> Walk<'a, S> {
 
 /// What the log knows of a batch without reading it: nothing in its own first bytes is covered by its checksum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Due {
+pub enum ExpectedBatch {
     /// It begins with this offset; behind it where offsets may be missing.
     From(Offset),
     /// It ends with this offset: an index entry says so.
     To(Offset),
 }
 
-impl Due {
+impl ExpectedBatch {
     fn allows(self, header: &BatchHeader, gaps: bool) -> bool {
         match self {
-            Due::From(due) => header.base_offset() == due || (gaps && header.base_offset() > due),
-            Due::To(last) => header.last_offset() == last,
+            ExpectedBatch::From(due) => header.base_offset() == due || (gaps && header.base_offset() > due),
+            ExpectedBatch::To(last) => header.last_offset() == last,
         }
     }
 }
@@ -160,13 +160,13 @@ impl Due {
 #[derive(Clone, Copy, Debug)]
 pub enum Located {
     /// Here. It may reach beyond the slices.
-    At(Found),
+    At(ScannedBatch),
     /// Not in these slices: read on from this position, where a batch begins.
     More {
         /// The next header's position.
         position: u64,
         /// What is known of the batch there.
-        due: Due,
+        due: ExpectedBatch,
     },
     /// All batches before `end` lie below the target.
     Above,
@@ -176,20 +176,20 @@ pub enum Located {
 /// and each that is passed tells where the next begins; with `gaps` offsets may be missing between them.
 ///
 /// # Errors
-/// [`Damaged`] at a header that cannot be true.
+/// [`CorruptBatch`] at a header that cannot be true.
 pub fn locate<S: Deref<Target = [u8]>>(
-    mut walk: Walk<'_, S>,
-    mut due: Due,
+    mut walk: HeaderScanner<'_, S>,
+    mut due: ExpectedBatch,
     gaps: bool,
     target: Offset,
-) -> Result<Located, Damaged> {
+) -> Result<Located, CorruptBatch> {
     loop {
         match walk.next()? {
             Step::Batch(found) if !due.allows(&found.header, gaps) => {
-                return Err(Damaged { position: found.position });
+                return Err(CorruptBatch { position: found.position });
             }
             Step::Batch(found) if found.header.last_offset() >= target => return Ok(Located::At(found)),
-            Step::Batch(found) => due = Due::From(found.header.next_offset()),
+            Step::Batch(found) => due = ExpectedBatch::From(found.header.next_offset()),
             Step::More { position } => return Ok(Located::More { position, due }),
             Step::End => return Ok(Located::Above),
         }
@@ -209,7 +209,7 @@ pub struct Budget {
 
 /// A run of whole batches at the walk's start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Run {
+pub struct BatchRun {
     /// Its length in bytes, all of it inside the slices.
     pub bytes: usize,
     /// The offset after its last batch; `None` if it is empty.
@@ -225,12 +225,15 @@ pub struct Run {
 /// Measures the whole batches that a read takes from the walk's start.
 ///
 /// # Errors
-/// [`Damaged`] at a header that cannot be true, if no whole batch lies before it: the batches before
+/// [`CorruptBatch`] at a header that cannot be true, if no whole batch lies before it: the batches before
 /// the damage are still served.
-pub fn whole_batches<S: Deref<Target = [u8]>>(mut walk: Walk<'_, S>, budget: Budget) -> Result<Run, Damaged> {
+pub fn whole_batches<S: Deref<Target = [u8]>>(
+    mut walk: HeaderScanner<'_, S>,
+    budget: Budget,
+) -> Result<BatchRun, CorruptBatch> {
     let start = walk.position;
     let there: usize = walk.slices.iter().map(|s| s.len()).sum();
-    let mut run = Run { bytes: 0, next_offset: None, wants: None, full: false };
+    let mut run = BatchRun { bytes: 0, next_offset: None, wants: None, full: false };
     loop {
         let found = match walk.next() {
             Ok(Step::Batch(found)) => found,
@@ -279,13 +282,13 @@ mod tests {
     const START: u64 = 1_000;
     const END: u64 = START + 1_000;
 
-    fn walk<'a>(slices: &'a [&'a [u8]]) -> Walk<'a, &'a [u8]> {
-        Walk::new(slices, START, END, Offset(0))
+    fn walk<'a>(slices: &'a [&'a [u8]]) -> HeaderScanner<'a, &'a [u8]> {
+        HeaderScanner::new(slices, START, END, Offset(0))
     }
 
     /// Where `target` is in the segment, of which nothing is missing.
-    fn locate(walk: Walk<'_, &[u8]>, target: Offset) -> Result<Located, Damaged> {
-        super::locate(walk, Due::From(Offset(0)), false, target)
+    fn locate(walk: HeaderScanner<'_, &[u8]>, target: Offset) -> Result<Located, CorruptBatch> {
+        super::locate(walk, ExpectedBatch::From(Offset(0)), false, target)
     }
 
     fn budget(max_bytes: usize) -> Budget {
@@ -320,8 +323,8 @@ mod tests {
         let mut bytes = segment();
         bytes[8..12].copy_from_slice(&(BATCH_BYTES_MAX as i32).to_be_bytes());
         let slices = [&bytes[..]];
-        let mut long = Walk::new(&slices, 0, 1 << 30, Offset(0));
-        assert!(matches!(long.next(), Err(Damaged { position: 0 })));
+        let mut long = HeaderScanner::new(&slices, 0, 1 << 30, Offset(0));
+        assert!(matches!(long.next(), Err(CorruptBatch { position: 0 })));
     }
 
     #[test]
@@ -378,12 +381,13 @@ mod tests {
             let mut bytes = sound.clone();
             bytes[200 + at..200 + at + lie.len()].copy_from_slice(lie);
             let slices = cut(&bytes, 47);
-            let damaged = Damaged { position: START + 200 };
+            let damaged = CorruptBatch { position: START + 200 };
             assert_eq!(locate(walk(&slices), Offset(29)).map(|_| ()), Err(damaged), "{name}");
             let run = whole_batches(walk(&slices), budget(1_000));
             assert_eq!(run.map(|r| r.bytes), Ok(200), "{name}: what lies before is served");
             let there = &cut(&bytes[200..], 47);
-            let at_damage = whole_batches(Walk::new(there, START + 200, END, Offset(6)), budget(1_000));
+            let at_damage =
+                whole_batches(HeaderScanner::new(there, START + 200, END, Offset(6)), budget(1_000));
             assert_eq!(at_damage, Err(damaged), "{name}");
         }
     }
@@ -392,8 +396,8 @@ mod tests {
     fn a_rest_too_short_for_a_header_is_damage() {
         let bytes = segment();
         let slices = [&bytes[..]];
-        let walk = Walk::new(&slices[..], START, START + 150, Offset(0));
-        assert_eq!(locate(walk, Offset(29)).map(|_| ()), Err(Damaged { position: START + 100 }));
+        let walk = HeaderScanner::new(&slices[..], START, START + 150, Offset(0));
+        assert_eq!(locate(walk, Offset(29)).map(|_| ()), Err(CorruptBatch { position: START + 100 }));
     }
 
     #[test]
@@ -405,7 +409,7 @@ mod tests {
             let slices = [&bytes[..]];
             for target in 6..=8 {
                 let found = locate(walk(&slices), Offset(target)).map(|_| ());
-                assert_eq!(found, Err(Damaged { position: START + 200 }), "{target} of {base}");
+                assert_eq!(found, Err(CorruptBatch { position: START + 200 }), "{target} of {base}");
             }
         }
     }
@@ -415,11 +419,11 @@ mod tests {
         let bytes = segment();
         let slices = [&bytes[100..]];
         let from = |due| {
-            let walk = Walk::new(&slices, START + 100, END, Offset(0));
+            let walk = HeaderScanner::new(&slices, START + 100, END, Offset(0));
             super::locate(walk, due, false, Offset(7)).map(|_| ())
         };
-        assert_eq!(from(Due::To(Offset(5))), Ok(()));
-        assert_eq!(from(Due::To(Offset(4))), Err(Damaged { position: START + 100 }));
+        assert_eq!(from(ExpectedBatch::To(Offset(5))), Ok(()));
+        assert_eq!(from(ExpectedBatch::To(Offset(4))), Err(CorruptBatch { position: START + 100 }));
     }
 
     #[test]
@@ -428,13 +432,13 @@ mod tests {
         let bytes = [&whole[..100], &whole[200..]].concat();
         let slices = [&bytes[..]];
         let of = |gaps| {
-            let walk = Walk::new(&slices, START, END - 100, Offset(0));
-            match super::locate(walk, Due::From(Offset(0)), gaps, Offset(4)) {
+            let walk = HeaderScanner::new(&slices, START, END - 100, Offset(0));
+            match super::locate(walk, ExpectedBatch::From(Offset(0)), gaps, Offset(4)) {
                 Ok(Located::At(found)) => Ok(found.header.base_offset()),
                 other => Err(other.map(|_| ())),
             }
         };
         assert_eq!(of(true), Ok(Offset(6)));
-        assert_eq!(of(false), Err(Err(Damaged { position: START + 100 })));
+        assert_eq!(of(false), Err(Err(CorruptBatch { position: START + 100 })));
     }
 }

@@ -22,7 +22,7 @@ pub const SCRUB_FILE_BYTES_MAX: usize = 4096;
 
 /// Where the next look begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ScrubPlace {
+pub struct ScrubPosition {
     /// The partition, or the next one there is behind it.
     pub key: PartitionKey,
     /// The segment's base offset, or the next one there is.
@@ -33,11 +33,11 @@ pub struct ScrubPlace {
     pub next: Offset,
 }
 
-impl ScrubPlace {
+impl ScrubPosition {
     /// Before everything of a partition.
     #[must_use]
-    pub fn start_of(key: PartitionKey) -> ScrubPlace {
-        ScrubPlace { key, segment: Offset::ZERO, position: 0, next: Offset::ZERO }
+    pub fn start_of(key: PartitionKey) -> ScrubPosition {
+        ScrubPosition { key, segment: Offset::ZERO, position: 0, next: Offset::ZERO }
     }
 }
 
@@ -55,7 +55,7 @@ pub struct Scrub {
     /// Damaged ranges that it found.
     pub damaged: u64,
     /// Where it goes on; `None` between passes.
-    pub at: Option<ScrubPlace>,
+    pub at: Option<ScrubPosition>,
 }
 
 impl Scrub {
@@ -76,7 +76,7 @@ impl Scrub {
             ended: self.ended,
             checked: 0,
             damaged: 0,
-            at: Some(ScrubPlace::start_of(first)),
+            at: Some(ScrubPosition::start_of(first)),
         };
     }
 
@@ -117,13 +117,13 @@ impl Scrub {
     }
 }
 
-fn place(text: &str) -> Option<ScrubPlace> {
+fn place(text: &str) -> Option<ScrubPosition> {
     let mut words = text.split(' ');
     let (topic, index) = words.next()?.rsplit_once('/')?;
     let key = PartitionKey { topic: TopicId(uuid::Uuid::try_parse(topic).ok()?), index: index.parse().ok()? };
     let (segment, position) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
     let next = words.next()?.parse().ok()?;
-    (segment >= 0 && next >= segment).then_some(ScrubPlace {
+    (segment >= 0 && next >= segment).then_some(ScrubPosition {
         key,
         segment: Offset(segment),
         position,
@@ -133,13 +133,13 @@ fn place(text: &str) -> Option<ScrubPlace> {
 
 /// Bytes a second, with at most a second's worth at once.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Pace {
+pub struct ScrubThrottle {
     last: Instant,
     /// Bytes that may be read now; negative after a look that was larger than that.
     left: i64,
 }
 
-impl Pace {
+impl ScrubThrottle {
     /// Whether a look may begin now at `rate` bytes a second.
     pub fn may_go(&mut self, now: Instant, rate: u64) -> bool {
         let rate = i64::try_from(rate).unwrap_or(i64::MAX);
@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn the_file_holds_the_place_and_nothing_else_is_believed() {
         let key = PartitionKey { topic: TopicId(uuid::Uuid::from_u128(9)), index: 3 };
-        let at = ScrubPlace { key, segment: Offset(40), position: 8192, next: Offset(77) };
+        let at = ScrubPosition { key, segment: Offset(40), position: 8192, next: Offset(77) };
         let mut scrub =
             Scrub { pass: 4, began: WallMs(5), ended: WallMs(4), checked: 6, damaged: 1, at: Some(at) };
         for _ in 0..2 {
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn the_pace_is_kept_over_time_and_bursts_are_a_second_at_most() {
-        let mut pace = Pace::default();
+        let mut pace = ScrubThrottle::default();
         let (mut now, mut read) = (Instant(0), 0_u64);
         for _ in 0..200 {
             now = now.after(Duration::from_millis(50));

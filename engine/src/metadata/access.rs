@@ -140,7 +140,7 @@ pub type Credentials = BTreeMap<CredentialKey, Credential>;
 
 /// A part of whom a quota is for.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Quoted {
+pub enum QuotaEntityName {
     /// Each that has no quota of its own.
     Default,
     /// This one.
@@ -151,22 +151,22 @@ pub enum Quoted {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct QuotaEntity {
     /// The user.
-    pub user: Option<Quoted>,
+    pub user: Option<QuotaEntityName>,
     /// The client id.
-    pub client_id: Option<Quoted>,
+    pub client_id: Option<QuotaEntityName>,
     /// The address, alone.
-    pub ip: Option<Quoted>,
+    pub ip: Option<QuotaEntityName>,
 }
 
 /// An amount a second, or a share in percent. Held as its bits, so that it can be compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Amount(u64);
+pub struct QuotaValue(u64);
 
-impl Amount {
+impl QuotaValue {
     /// Of a number.
     #[must_use]
-    pub fn new(value: f64) -> Amount {
-        Amount(value.to_bits())
+    pub fn new(value: f64) -> QuotaValue {
+        QuotaValue(value.to_bits())
     }
 
     /// The number.
@@ -177,7 +177,7 @@ impl Amount {
 }
 
 /// What was set for whom, by Kafka's names.
-pub type Quotas = BTreeMap<QuotaEntity, BTreeMap<String, Amount>>;
+pub type Quotas = BTreeMap<QuotaEntity, BTreeMap<String, QuotaValue>>;
 
 pub(super) fn put_acl(out: &mut Vec<u8>, acl: &Acl) {
     out.extend([acl.resource_type as u8, acl.pattern as u8, acl.operation as u8, acl.is_allowed.into()]);
@@ -241,8 +241,8 @@ pub(super) fn put_entity(out: &mut Vec<u8>, entity: &QuotaEntity) {
     for part in [&entity.user, &entity.client_id, &entity.ip] {
         match part {
             None => out.push(0),
-            Some(Quoted::Default) => out.push(1),
-            Some(Quoted::Name(name)) => {
+            Some(QuotaEntityName::Default) => out.push(1),
+            Some(QuotaEntityName::Name(name)) => {
                 out.push(2);
                 put_string(out, name);
             }
@@ -253,17 +253,17 @@ pub(super) fn put_entity(out: &mut Vec<u8>, entity: &QuotaEntity) {
 pub(super) fn take_entity(r: &mut Reader<'_>) -> Result<QuotaEntity, Malformed> {
     let mut part = || match r.u8()? {
         0 => Ok(None),
-        1 => Ok(Some(Quoted::Default)),
-        2 => Ok(Some(Quoted::Name(r.string()?))),
+        1 => Ok(Some(QuotaEntityName::Default)),
+        2 => Ok(Some(QuotaEntityName::Name(r.string()?))),
         _ => Err(Malformed::Range),
     };
     Ok(QuotaEntity { user: part()?, client_id: part()?, ip: part()? })
 }
 
-pub(super) fn put_amount(out: &mut Vec<u8>, amount: Amount) {
+pub(super) fn put_amount(out: &mut Vec<u8>, amount: QuotaValue) {
     out.extend_from_slice(&amount.0.to_be_bytes());
 }
 
-pub(super) fn take_amount(r: &mut Reader<'_>) -> Result<Amount, Malformed> {
-    Some(Amount(r.u64()?)).filter(|amount| amount.get().is_finite()).ok_or(Malformed::Range)
+pub(super) fn take_amount(r: &mut Reader<'_>) -> Result<QuotaValue, Malformed> {
+    Some(QuotaValue(r.u64()?)).filter(|amount| amount.get().is_finite()).ok_or(Malformed::Range)
 }

@@ -9,7 +9,7 @@ use super::access::{Acl, Credentials, Quotas};
 use super::broker::{Broker, BrokerSession};
 use super::delegation::DelegationTokens;
 use super::record::{ConfigResource, MetadataRecord, PartitionState};
-use super::topics::{Partition, Share, Topic, Topics};
+use super::topics::{BrokerPartitionCounts, Partition, Topic, Topics};
 use super::voters::VoterSet;
 use crate::base::{CoreId, NodeId, PartitionKey, ProducerId, TopicId};
 use crate::io::Address;
@@ -133,7 +133,7 @@ impl Image {
     }
 
     /// What each broker has that has anything, by id.
-    pub fn shares(&self) -> impl Iterator<Item = (NodeId, &Share)> {
+    pub fn shares(&self) -> impl Iterator<Item = (NodeId, &BrokerPartitionCounts)> {
         self.0.topics.shares().iter().map(|(node, share)| (*node, &**share))
     }
 

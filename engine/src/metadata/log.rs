@@ -6,7 +6,7 @@ use std::ops::DerefMut;
 use super::ballot::{BALLOT_BYTES_MAX, Ballot, decode_ballot, encode_ballot};
 use super::image::{ApplyError, Image};
 use super::record::MetadataRecord;
-use super::storage::{self, EncodedEntry, Entry, FRAME_BYTES_MAX, StorageError, Verdict};
+use super::storage::{self, EncodedEntry, Entry, FRAME_BYTES_MAX, LogFileEnd, StorageError};
 use super::voters::ReplicaKey;
 use crate::base::{Site, TopicId, buggify};
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, FileName, IO_BYTES_MAX, Open, write_again};
@@ -121,7 +121,7 @@ pub enum AppendError {
 
 /// What an opened log holds; all of it is durable.
 #[derive(Debug)]
-pub struct Found {
+pub struct RecoveredMetadataLog {
     /// The snapshot.
     pub image: Image,
     /// The entries above it, one after the other.
@@ -148,7 +148,7 @@ impl<D: Disk> MetadataLog<D> {
     ///
     /// # Errors
     /// The disk's, and damage: nothing is guessed.
-    pub async fn open(disk: D) -> Result<(MetadataLog<D>, Found), OpenError> {
+    pub async fn open(disk: D) -> Result<(MetadataLog<D>, RecoveredMetadataLog), OpenError> {
         disk.make_dir(&dir()).await?;
         let ballot = read_ballot(&disk).await?;
         MetadataLog::open_with(disk, ballot).await
@@ -158,7 +158,7 @@ impl<D: Disk> MetadataLog<D> {
     pub(super) async fn open_with(
         disk: D,
         ballot: Option<(Ballot, Vec<ReplicaKey>)>,
-    ) -> Result<(MetadataLog<D>, Found), OpenError> {
+    ) -> Result<(MetadataLog<D>, RecoveredMetadataLog), OpenError> {
         let image = match disk.read_small(&snapshot_name(), SNAPSHOT_BYTES_MAX).await? {
             None => Image::default(),
             Some(bytes) => storage::decode_snapshot(&bytes)
@@ -204,7 +204,7 @@ impl<D: Disk> MetadataLog<D> {
         }
         let deleted = entries.iter().flat_map(|entry| deleted_topics(&entry.records)).collect();
         let log = MetadataLog { disk, file, name, end, failed: false, snapshot_error: None };
-        Ok((log, Found { image, entries: above, ballot, deleted }))
+        Ok((log, RecoveredMetadataLog { image, entries: above, ballot, deleted }))
     }
 
     /// Why the last snapshot could not be written, if it could not.
@@ -429,7 +429,7 @@ async fn read_log<D: Disk>(
         bytes.extend_from_slice(&chunk);
     }
     let scan = storage::scan(&bytes).map_err(|error| OpenError::Storage { file: name.clone(), error })?;
-    if let Verdict::Damaged { at, intact_at } = scan.verdict {
+    if let LogFileEnd::Damaged { at, intact_at } = scan.verdict {
         return Err(OpenError::Damaged { file: name.clone(), at, intact_at });
     }
     if len > scan.end {

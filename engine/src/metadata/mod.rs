@@ -29,11 +29,11 @@
 
 mod access;
 mod ballot;
+mod bootstrap;
 mod broker;
 pub(crate) mod bytes;
 mod delegation;
 mod entry;
-mod founding;
 mod image;
 mod log;
 mod offline;
@@ -48,22 +48,22 @@ mod unflushed;
 mod voters;
 
 pub use access::{
-    Acl, Amount, CLUSTER_NAME, CredentialKey, Credentials, Operation, PatternType, QuotaEntity, Quotas,
-    Quoted, ResourceType, WILDCARD,
+    Acl, CLUSTER_NAME, CredentialKey, Credentials, Operation, PatternType, QuotaEntity, QuotaEntityName,
+    QuotaValue, Quotas, ResourceType, WILDCARD,
 };
 pub use ballot::{Ballot, decode_ballot, encode_ballot};
+pub use bootstrap::{QuorumMembership, belongs, bind, cluster_of, is_offered, offer};
 pub use broker::{Broker, BrokerSession, Endpoint};
 pub use bytes::Malformed;
 pub use delegation::{DelegationToken, DelegationTokens};
 pub use entry::{EncodedEntry, Entry, encode_records};
-pub use founding::{Belongs, belongs, bind, cluster_of, is_offered, offer};
 pub use image::{ApplyError, GroupConfigs, Image, Position, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
-pub use log::{AppendError, Found, LOG_BYTES_MAX, MetadataLog, OpenError, SNAPSHOT_BYTES_MAX};
+pub use log::{AppendError, LOG_BYTES_MAX, MetadataLog, OpenError, RecoveredMetadataLog, SNAPSHOT_BYTES_MAX};
 pub(crate) use log::{ballot_name, deleted_topics};
 pub use offline::{StoredMetadata, has_journals, replace_metadata};
 pub use progress::{MetadataProgress, ProgressFile};
 pub use record::{ConfigResource, ELR_LEVEL, METADATA_VERSION, MetadataRecord, PartitionState, Reassignment};
 pub use starts::StartHistory;
-pub use topics::{Partition, Share, Topic, folded};
+pub use topics::{BrokerPartitionCounts, Partition, Topic, folded};
 pub(crate) use unflushed::{read_unflushed, write_unflushed};
 pub use voters::{ReplicaKey, VOTERS_MAX, VoterSet};

@@ -45,7 +45,7 @@ use auth::scram::Credential;
 use uuid::Uuid;
 
 use super::access::{
-    Acl, Amount, CredentialKey, QuotaEntity, put_acl, put_amount, put_credential, put_credential_key,
+    Acl, CredentialKey, QuotaEntity, QuotaValue, put_acl, put_amount, put_credential, put_credential_key,
     put_entity, take_acl, take_amount, take_credential, take_credential_key, take_entity,
 };
 use super::broker::{Broker, BrokerSession, Endpoint};
@@ -215,7 +215,7 @@ pub enum MetadataRecord {
     AclRemoved { acl: Acl },
     CredentialSet { key: CredentialKey, credential: Credential },
     CredentialRemoved { key: CredentialKey },
-    QuotaSet { entity: QuotaEntity, name: String, amount: Amount },
+    QuotaSet { entity: QuotaEntity, name: String, amount: QuotaValue },
     QuotaRemoved { entity: QuotaEntity, name: String },
     TokenSet { token: Arc<DelegationToken> },
     TokenRemoved { id: String },

@@ -23,8 +23,8 @@
 //! log knows the snapshot, and refuses a gap above it.
 //!
 //! **Verdicts.** Appends are serial, so a crash can tear the last frame only. A frame that does not
-//! verify ends the log if no later one does ([`Verdict::Torn`]); if one does, acknowledged entries
-//! are damaged ([`Verdict::Damaged`]) and nothing may be guessed.
+//! verify ends the log if no later one does ([`LogFileEnd::Torn`]); if one does, acknowledged entries
+//! are damaged ([`LogFileEnd::Damaged`]) and nothing may be guessed.
 //!
 //! **Snapshot file** `meta/snapshot`, replaced atomically:
 //!
@@ -57,7 +57,7 @@ const SNAPSHOT_CRC_FROM: usize = 12;
 
 /// How a log file ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum LogFileEnd {
     /// With its last frame.
     Clean,
     /// With a frame that was never completely written, so never acknowledged.
@@ -84,7 +84,7 @@ pub struct Scan {
     /// Where the next frame goes, bytes.
     pub end: u64,
     /// How it ends.
-    pub verdict: Verdict,
+    pub verdict: LogFileEnd,
 }
 
 /// Whole, checksummed bytes that make no sense.
@@ -159,9 +159,9 @@ pub fn scan(bytes: &[u8]) -> Result<Scan, StorageError> {
     let rest = &bytes[at..];
     let later = (at + BLOCK..bytes.len()).step_by(BLOCK).find(|&b| read_frame(&bytes[b..]).is_some());
     let verdict = match later {
-        Some(intact_at) => Verdict::Damaged { at: at as u64, intact_at: intact_at as u64 },
-        None if rest.iter().all(|b| *b == 0) => Verdict::Clean,
-        None => Verdict::Torn { at: at as u64 },
+        Some(intact_at) => LogFileEnd::Damaged { at: at as u64, intact_at: intact_at as u64 },
+        None if rest.iter().all(|b| *b == 0) => LogFileEnd::Clean,
+        None => LogFileEnd::Torn { at: at as u64 },
     };
     Ok(Scan { entries, last: last as u64, end: at as u64, verdict })
 }

@@ -46,7 +46,7 @@ pub fn folded(name: &str) -> String {
 
 /// What one broker has of all partitions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Share {
+pub struct BrokerPartitionCounts {
     /// Partitions that it leads.
     pub leads: usize,
     /// Partitions that it is the preferred leader of.
@@ -68,7 +68,7 @@ pub(super) struct Topics {
     /// By their [`folded`] names.
     by_spelling: SharedMap<String, TopicId>,
     /// Of each broker that has anything.
-    shares: BTreeMap<NodeId, Arc<Share>>,
+    shares: BTreeMap<NodeId, Arc<BrokerPartitionCounts>>,
 }
 
 impl Topics {
@@ -97,7 +97,7 @@ impl Topics {
         self.by_id(*self.by_spelling.get(&folded(name))?)
     }
 
-    pub(super) fn shares(&self) -> &BTreeMap<NodeId, Arc<Share>> {
+    pub(super) fn shares(&self) -> &BTreeMap<NodeId, Arc<BrokerPartitionCounts>> {
         &self.shares
     }
 
@@ -152,10 +152,10 @@ impl Topics {
     /// A partition comes into the shares of its brokers, or goes.
     fn count(&mut self, partition: &Partition, by: isize) {
         let add = |count: &mut usize| *count = count.checked_add_signed(by).expect("what goes has come");
-        let mut change = |node: NodeId, change: &dyn Fn(&mut Share)| {
+        let mut change = |node: NodeId, change: &dyn Fn(&mut BrokerPartitionCounts)| {
             let share = Arc::make_mut(self.shares.entry(node).or_default());
             change(share);
-            if *share == Share::default() {
+            if *share == BrokerPartitionCounts::default() {
                 self.shares.remove(&node);
             }
         };
@@ -214,7 +214,7 @@ mod tests {
                 }
                 let all = || topics.unsettled_or(true);
                 prop_assert!(topics.unsettled_or(false).eq(all().filter(|t| t.partitions.iter().any(is_unsettled))));
-                let mut shares: BTreeMap<NodeId, Share> = BTreeMap::new();
+                let mut shares: BTreeMap<NodeId, BrokerPartitionCounts> = BTreeMap::new();
                 for partition in all().flat_map(|topic| &topic.partitions) {
                     partition.leader.iter().for_each(|node| shares.entry(*node).or_default().leads += 1);
                     shares.entry(partition.replicas[0]).or_default().prefers += 1;

@@ -38,7 +38,7 @@ use super::transactions::run::Transactions;
 use crate::base::{CoreId, Instant, Now};
 use crate::fetch::{SessionCache, SessionLimits};
 use crate::io::{Disk, READERS_SHARE, Runtime};
-use crate::record::Inspector;
+use crate::record::BatchValidator;
 use crate::security::Audit;
 use crate::shard::Shard;
 use crate::{group, txn};
@@ -91,7 +91,7 @@ pub struct Core<R: Runtime> {
     /// Incremental fetch sessions that were opened on this core.
     pub fetch_sessions: RefCell<SessionCache>,
     /// Validates produced batches.
-    pub inspector: RefCell<Inspector>,
+    pub inspector: RefCell<BatchValidator>,
     /// Limits how much slow work this core offloads to worker threads at a time.
     pub offload: OffloadLimiter,
     /// Serializes requests that need a lot of memory.

@@ -10,7 +10,7 @@ use crate::controller::{ControllerError, ControllerErrorKind};
 use crate::fetch::SessionError;
 use crate::group::GroupError;
 use crate::log::producers::ProducerError;
-use crate::record::{BatchError, Blame};
+use crate::record::{BatchError, BatchErrorKind};
 use crate::shard::{AppendError, DeleteRecordsError, FetchError};
 
 /// A Kafka error code with a human-readable message.
@@ -19,13 +19,13 @@ pub(crate) type ApiError = (ErrorCode, String);
 /// Returns the error code for a batch that failed validation.
 pub(crate) fn from_batch_error(error: &BatchError) -> ErrorCode {
     match error.blame() {
-        Blame::Corrupt => ErrorCode::CorruptMessage,
-        Blame::InvalidRecord => ErrorCode::InvalidRecord,
-        Blame::TooLarge => ErrorCode::MessageTooLarge,
-        Blame::LargerThanSegment => ErrorCode::RecordListTooLarge,
-        Blame::UnsupportedCompression => ErrorCode::UnsupportedCompressionType,
-        Blame::InvalidTimestamp => ErrorCode::InvalidTimestamp,
-        Blame::Transactional => ErrorCode::InvalidTxnState,
+        BatchErrorKind::Corrupt => ErrorCode::CorruptMessage,
+        BatchErrorKind::InvalidRecord => ErrorCode::InvalidRecord,
+        BatchErrorKind::TooLarge => ErrorCode::MessageTooLarge,
+        BatchErrorKind::LargerThanSegment => ErrorCode::RecordListTooLarge,
+        BatchErrorKind::UnsupportedCompression => ErrorCode::UnsupportedCompressionType,
+        BatchErrorKind::InvalidTimestamp => ErrorCode::InvalidTimestamp,
+        BatchErrorKind::Transactional => ErrorCode::InvalidTxnState,
     }
 }
 

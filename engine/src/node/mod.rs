@@ -104,7 +104,7 @@ pub use bootstrap::membership::MembershipError;
 pub use catalog::{Catalog, OFFSETS_TOPIC, TopicEntry};
 pub use clients::ClientSecurity;
 pub use connection::buffers::{Buffers, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL, ReceiveWaiter};
-pub use connection::client::{Client, ClientIdentity, FrameOutcome, MigratingConnection, Service};
+pub use connection::client::{AuthenticatedClient, Client, FrameOutcome, MigratingConnection, Service};
 pub use connection::leases::{LeaseBudget, LeaseGuard, ReadMemoryPressure, ResponseLeases};
 pub use connection::outbox::{Outbox, OutboxSocket, ResponseSlot};
 pub use connection::piece::RecordBytes;

@@ -18,8 +18,8 @@ use crate::config::TopicSettings;
 use crate::io::Disk;
 use crate::journal::{BatchPlacement, HighWatermarkEntry};
 use crate::log::index::AbortedIndexes;
-use crate::log::segments::{AppendPlan, Place, PlaceError, RollLimits};
-use crate::log::{Damages, LeaderEpochs, ProducerTable, Segments};
+use crate::log::segments::{AppendPlan, BatchLocation, BatchPlacementError, RollLimits};
+use crate::log::{CorruptRanges, LeaderEpochs, ProducerTable, Segments};
 use crate::record::{BatchHeader, EndMarker};
 
 /// A partition replica on the core that owns it: its log, producer state and background work.
@@ -85,7 +85,7 @@ pub(crate) struct Partition<D: Disk> {
     /// Files that a crash left below the first segment have been deleted.
     pub(crate) orphans_deleted: bool,
     /// The known corrupt ranges of the segments.
-    pub(crate) corrupt_ranges: Damages,
+    pub(crate) corrupt_ranges: CorruptRanges,
     /// Limits the extra reads that follow a read error.
     pub(crate) probes: ProbeBudget,
     /// The segments may have offset gaps, because the topic is or was compacted.
@@ -356,7 +356,7 @@ impl<D: Disk> Partition<D> {
         bytes: usize,
         header: &BatchHeader,
         now: Now,
-    ) -> Result<AppendPlan, PlaceError> {
+    ) -> Result<AppendPlan, BatchPlacementError> {
         self.head.plan(header, bytes, now, &self.roll_limits())
     }
 
@@ -386,7 +386,7 @@ impl<D: Disk> Partition<D> {
         now: Now,
     ) {
         let interval = self.settings.index_interval_bytes;
-        let at = Place { segment: place.segment, position: place.position as u32 };
+        let at = BatchLocation { segment: place.segment, position: place.position as u32 };
         let applied = self.head.apply(header, at, now, interval);
         assert!(applied.is_ok(), "{}: {applied:?}", self.key);
         self.offsets.append_to(self.head.end());

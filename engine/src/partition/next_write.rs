@@ -10,7 +10,7 @@ use super::tail::TailBatchLayout;
 use crate::base::Now;
 use crate::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Slice};
 use crate::log::names::SegmentFile;
-use crate::log::segments::Place;
+use crate::log::segments::BatchLocation;
 use crate::record::BatchHeader;
 
 /// Maximum bytes gathered for one write. A single larger batch is written on its own.
@@ -37,7 +37,7 @@ pub(crate) struct GatheredWrite<C> {
     pub(crate) extent_bytes: usize,
     /// The bytes after the extent. They become the new partial last block.
     pub(crate) last: SmallVec<[Slice<C>; 2]>,
-    pub(crate) batches: Vec<(BatchHeader, Place)>,
+    pub(crate) batches: Vec<(BatchHeader, BatchLocation)>,
     /// The segment's partial last block.
     pub(crate) open: Vec<u8>,
     /// Scratch space in which the next partial last block is assembled.
@@ -133,7 +133,7 @@ impl<D: Disk> Partition<D> {
                 break;
             }
             bytes += batch_bytes;
-            write.batches.push((batch.header(), Place { segment: base, position: batch.position }));
+            write.batches.push((batch.header(), BatchLocation { segment: base, position: batch.position }));
             let unplaced = batch.unwritten_parts();
             if write.extent_bytes == 0 {
                 unplaced_bytes += unplaced.first.iter().map(|slice| slice.len()).sum::<usize>();

@@ -2,7 +2,7 @@
 
 use crate::base::{LeaderEpoch, Now, Offset, PartitionKey};
 use crate::log::index::AbortedIndexes;
-use crate::log::{Damages, IndexTail, LeaderEpochs, ProducerTable, Segments};
+use crate::log::{CorruptRanges, IndexTail, LeaderEpochs, ProducerTable, Segments};
 
 /// A snapshot of a partition that covers the records in its segment files and its partial last block.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct PartitionState {
     /// Whether there may be offset gaps between batches, because the topic is or was compacted.
     pub gaps: bool,
     /// The known corrupt ranges of the segments. They are quarantined, and the data around them stays readable.
-    pub corrupt_ranges: Damages,
+    pub corrupt_ranges: CorruptRanges,
     /// The tails of the active segment's indexes.
     pub index: IndexTail,
     /// Records below this offset have been through compaction at least once. Zero if none have.
@@ -54,7 +54,7 @@ impl PartitionState {
             sealed: true,
             quarantined: false,
             gaps: false,
-            corrupt_ranges: Damages::new(),
+            corrupt_ranges: CorruptRanges::new(),
             index: IndexTail::new(Offset::ZERO),
             cleaned: Offset::ZERO,
             epochs,

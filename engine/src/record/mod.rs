@@ -27,10 +27,10 @@ mod codecs;
 mod header;
 mod marker;
 mod patch;
-mod plain;
 mod recompress;
 mod records;
 mod retain;
+mod streaming;
 #[cfg(test)]
 mod tests;
 mod validate;
@@ -48,5 +48,5 @@ pub use patch::{Patch, Stamp, restamp, stamp_append_time};
 pub use records::{Header, Headers, Record, RecordError, RecordFault, Records, payload};
 pub use retain::{Retained, RetainedRecord, empty_batch, gap_batch};
 pub use validate::{
-    BadTimestamp, BatchError, BatchSummary, Blame, Inspector, Limits, ProducerFields, validate,
+    BadTimestamp, BatchError, BatchErrorKind, BatchSummary, BatchValidator, Limits, ProducerFields, validate,
 };

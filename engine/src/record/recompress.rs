@@ -9,18 +9,18 @@ use zerocopy::IntoBytes;
 
 use super::codec::{Compression, encode};
 use super::header::{BatchHeader, Body, Codec, HEADER_BYTES, seal_crc};
-use super::plain::Plain;
-use super::validate::{BatchError, BatchSummary, Inspector};
+use super::streaming::DecompressedStream;
+use super::validate::{BatchError, BatchSummary, BatchValidator};
 
 /// Output grows up to a limit.
-struct Bounded<'a> {
+struct BoundedWriter<'a> {
     out: &'a mut Vec<u8>,
     max: usize,
     full: bool,
 }
 
-impl Inspector {
-    /// The batch that [`Inspector::validate`] has passed with this summary, compressed otherwise, and with its patch
+impl BatchValidator {
+    /// The batch that [`BatchValidator::validate`] has passed with this summary, compressed otherwise, and with its patch
     /// applied.
     ///
     /// # Errors
@@ -46,13 +46,14 @@ impl Inspector {
         let mut out =
             Vec::with_capacity((HEADER_BYTES + summary.plain_bytes.min(2 * records.len())).min(max));
         out.resize(HEADER_BYTES, 0);
-        let mut bounded = Bounded { out: &mut out, max, full: false };
+        let mut bounded = BoundedWriter { out: &mut out, max, full: false };
         let encoded = encode(to, summary.plain_bytes, &mut bounded, |encoder| {
             if summary.codec == Codec::None {
                 return encoder.write_all(records);
             }
-            let mut plain = Plain::of(summary.codec, records, summary.plain_bytes, &mut self.scratch)
-                .map_err(io::Error::other)?;
+            let mut plain =
+                DecompressedStream::of(summary.codec, records, summary.plain_bytes, &mut self.scratch)
+                    .map_err(io::Error::other)?;
             while plain.more().map_err(io::Error::other)? {
                 encoder.write_all(plain.ahead())?;
                 plain.consume(plain.ahead().len());
@@ -81,7 +82,7 @@ impl Inspector {
     }
 }
 
-impl Write for Bounded<'_> {
+impl Write for BoundedWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.out.len() + bytes.len() > self.max {
             self.full = true;

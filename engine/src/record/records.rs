@@ -102,16 +102,16 @@ pub struct Record<'a> {
 
 /// What is judged of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Seen {
+pub(super) struct RecordSummary {
     pub(super) offset_delta: i32,
     pub(super) timestamp: i64,
     pub(super) has_key: bool,
 }
 
-impl Seen {
-    pub(super) fn of(record: &Record<'_>) -> Seen {
+impl RecordSummary {
+    pub(super) fn of(record: &Record<'_>) -> RecordSummary {
         let Record { offset_delta, timestamp, key, .. } = *record;
-        Seen { offset_delta, timestamp, has_key: key.is_some() }
+        RecordSummary { offset_delta, timestamp, has_key: key.is_some() }
     }
 }
 
@@ -200,17 +200,17 @@ impl<'a> Records<'a> {
 
     /// What is judged of the next record, whatever its place: the caller counts.
     #[inline(always)]
-    pub(super) fn take_seen(&mut self) -> Result<Seen, RecordFault> {
+    pub(super) fn take_seen(&mut self) -> Result<RecordSummary, RecordFault> {
         match self.take_usual() {
             Some(seen) => Ok(seen),
-            None => self.take_record().map(|record| Seen::of(&record)),
+            None => self.take_record().map(|record| RecordSummary::of(&record)),
         }
     }
 
     /// The next record if it is like most: short numbers, and no headers. For small records this is half of what the broker
     /// does with them, so it goes by places in the bytes and makes nothing that nobody looks at. `None` takes nothing.
     #[inline(always)]
-    fn take_usual(&mut self) -> Option<Seen> {
+    fn take_usual(&mut self) -> Option<RecordSummary> {
         let mut at = 0;
         let length = varint::short_at(self.bytes, &mut at)?;
         let end = at + usize::try_from(length).ok()?;
@@ -227,7 +227,11 @@ impl<'a> Records<'a> {
         }
         self.bytes = &self.bytes[end..];
         let timestamp = self.base_timestamp.wrapping_add(timestamp_delta.into());
-        Some(Seen { offset_delta, timestamp: self.append_time.unwrap_or(timestamp), has_key: key >= 0 })
+        Some(RecordSummary {
+            offset_delta,
+            timestamp: self.append_time.unwrap_or(timestamp),
+            has_key: key >= 0,
+        })
     }
 
     #[inline]

@@ -6,8 +6,8 @@
 use super::codec::{InflateError, is_lz4_for_all, is_snappy_for_all};
 use super::header::{BatchHeader, Codec, HEADER_BYTES, MAGIC, TimestampType, crc_matches};
 use super::patch::Patch;
-use super::plain::{Plain, Scratch, Stop};
-use super::records::{RecordError, RecordFault, Records, Seen, bytes_of_next, check_length};
+use super::records::{RecordError, RecordFault, RecordSummary, Records, bytes_of_next, check_length};
+use super::streaming::{DecompressedStream, Scratch, WalkError};
 use crate::base::{ProducerEpoch, ProducerId, WallMs};
 
 /// Where the magic lies in every format there ever was.
@@ -88,7 +88,7 @@ pub struct BadTimestamp {
 
 /// What kind of refusal a client is told: one for each of Kafka's error codes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Blame {
+pub enum BatchErrorKind {
     /// The bytes are not what was sent.
     Corrupt,
     /// The batch lies about itself, or holds what a producer may not send.
@@ -164,13 +164,15 @@ pub enum BatchError {
 impl BatchError {
     /// The kind of refusal.
     #[must_use]
-    pub fn blame(&self) -> Blame {
+    pub fn blame(&self) -> BatchErrorKind {
         match self {
-            BatchError::Truncated { .. } | BatchError::Length { .. } | BatchError::Checksum => Blame::Corrupt,
+            BatchError::Truncated { .. } | BatchError::Length { .. } | BatchError::Checksum => {
+                BatchErrorKind::Corrupt
+            }
             // Clients divide a batch that is told to be too large.
-            BatchError::Inflate(InflateError::TooLarge { .. }) => Blame::TooLarge,
-            BatchError::Inflate(_) | BatchError::Lz4Frame => Blame::Corrupt,
-            BatchError::Magic { magic } if !(0..=2).contains(magic) => Blame::Corrupt,
+            BatchError::Inflate(InflateError::TooLarge { .. }) => BatchErrorKind::TooLarge,
+            BatchError::Inflate(_) | BatchError::Lz4Frame => BatchErrorKind::Corrupt,
+            BatchError::Magic { magic } if !(0..=2).contains(magic) => BatchErrorKind::Corrupt,
             BatchError::Empty
             | BatchError::Trailing { .. }
             | BatchError::Magic { .. }
@@ -180,14 +182,16 @@ impl BatchError {
             | BatchError::DeleteHorizon
             | BatchError::Sequence { .. }
             | BatchError::Keyless { .. }
-            | BatchError::Record(_) => Blame::InvalidRecord,
-            BatchError::TooLarge { .. } | BatchError::RecompressedTooLarge { .. } => Blame::TooLarge,
-            BatchError::LargerThanSegment { .. } => Blame::LargerThanSegment,
-            BatchError::Transactional => Blame::Transactional,
+            | BatchError::Record(_) => BatchErrorKind::InvalidRecord,
+            BatchError::TooLarge { .. } | BatchError::RecompressedTooLarge { .. } => BatchErrorKind::TooLarge,
+            BatchError::LargerThanSegment { .. } => BatchErrorKind::LargerThanSegment,
+            BatchError::Transactional => BatchErrorKind::Transactional,
             BatchError::UnknownCodec { .. } | BatchError::ZstdTooEarly { .. } => {
-                Blame::UnsupportedCompression
+                BatchErrorKind::UnsupportedCompression
             }
-            BatchError::AppendTimeByProducer | BatchError::Timestamps { .. } => Blame::InvalidTimestamp,
+            BatchError::AppendTimeByProducer | BatchError::Timestamps { .. } => {
+                BatchErrorKind::InvalidTimestamp
+            }
         }
     }
 
@@ -208,22 +212,22 @@ impl BatchError {
 /// # Errors
 /// Why they are refused; nothing in `bytes` can make it panic.
 pub fn validate(bytes: &[u8], limits: &Limits) -> Result<BatchSummary, BatchError> {
-    Inspector::default().validate(bytes, limits)
+    BatchValidator::default().validate(bytes, limits)
 }
 
 /// Checks one batch after the other, with the same memory for those that are compressed.
 #[derive(Default)]
-pub struct Inspector {
+pub struct BatchValidator {
     pub(super) scratch: Scratch,
 }
 
-impl std::fmt::Debug for Inspector {
+impl std::fmt::Debug for BatchValidator {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Inspector").finish_non_exhaustive()
     }
 }
 
-impl Inspector {
+impl BatchValidator {
     /// As [`validate()`].
     ///
     /// # Errors
@@ -237,9 +241,14 @@ impl Inspector {
             Codec::Lz4 if !is_lz4_for_all(records) => return Err(BatchError::Lz4Frame),
             Codec::Snappy if !is_snappy_for_all(records) => return Err(InflateError::Damaged.into()),
             codec => {
-                let mut plain = Plain::of(codec, records, limits.inflate_bytes_max, &mut self.scratch)?;
-                let walked =
-                    walk_plain(header, &mut plain, Judge::new(limits), limits.inflated_record_bytes_max);
+                let mut plain =
+                    DecompressedStream::of(codec, records, limits.inflate_bytes_max, &mut self.scratch)?;
+                let walked = walk_plain(
+                    header,
+                    &mut plain,
+                    RecordValidator::new(limits),
+                    limits.inflated_record_bytes_max,
+                );
                 let (max, plain_bytes) = (walked, plain.total());
                 self.scratch.let_go(plain_bytes);
                 (max?, plain_bytes)
@@ -333,16 +342,16 @@ fn check_header(
 }
 
 /// Timestamps that are accepted, both ends included.
-struct Window {
+struct TimestampWindow {
     earliest: i64,
     latest: i64,
 }
 
-impl Window {
-    fn of(limits: &Limits) -> Window {
+impl TimestampWindow {
+    fn of(limits: &Limits) -> TimestampWindow {
         let now = limits.now.0;
         if limits.timestamp_type == TimestampType::LogAppendTime {
-            return Window { earliest: i64::MIN, latest: i64::MAX };
+            return TimestampWindow { earliest: i64::MIN, latest: i64::MAX };
         }
         let ms = |limit: u64| i64::try_from(limit).unwrap_or(i64::MAX);
         let earliest = match limits.timestamp_before_max_ms {
@@ -353,7 +362,7 @@ impl Window {
             u64::MAX => i64::MAX,
             limit => now.saturating_add(ms(limit)),
         };
-        Window { earliest, latest }
+        TimestampWindow { earliest, latest }
     }
 
     fn holds(&self, timestamp: i64) -> bool {
@@ -362,8 +371,8 @@ impl Window {
 }
 
 /// Looks at one record after the other.
-struct Judge {
-    window: Window,
+struct RecordValidator {
+    window: TimestampWindow,
     keys_required: bool,
     /// How many it has seen.
     index: i32,
@@ -373,16 +382,16 @@ struct Judge {
     keyless: Vec<i32>,
 }
 
-impl Judge {
-    fn new(limits: &Limits) -> Judge {
-        let window = Window::of(limits);
+impl RecordValidator {
+    fn new(limits: &Limits) -> RecordValidator {
+        let window = TimestampWindow::of(limits);
         let (bad, keyless) = (Vec::new(), Vec::new());
-        Judge { window, keys_required: limits.keys_required, index: 0, max: i64::MIN, bad, keyless }
+        RecordValidator { window, keys_required: limits.keys_required, index: 0, max: i64::MIN, bad, keyless }
     }
 
     #[inline]
-    fn see(&mut self, record: Seen) -> Result<(), RecordError> {
-        let Seen { offset_delta, timestamp, has_key } = record;
+    fn see(&mut self, record: RecordSummary) -> Result<(), RecordError> {
+        let RecordSummary { offset_delta, timestamp, has_key } = record;
         let index = self.index;
         if offset_delta != index {
             return Err(RecordError { index, fault: RecordFault::OffsetDelta { claimed: offset_delta } });
@@ -404,15 +413,15 @@ impl Judge {
     }
 }
 
-/// Walks every record; the largest timestamp. It does what a [`Judge`] does, with its state in registers.
+/// Walks every record; the largest timestamp. It does what a [`RecordValidator`] does, with its state in registers.
 fn walk(header: &BatchHeader, records: &[u8], limits: &Limits) -> Result<i64, BatchError> {
-    let window = Window::of(limits);
+    let window = TimestampWindow::of(limits);
     let mut max = i64::MIN;
     let (mut bad, mut keyless) = (Vec::new(), Vec::new());
     let mut records = Records::of(header, records);
     for index in 0..header.record_count() {
         let of = |fault| RecordError { index, fault };
-        let Seen { offset_delta, timestamp, has_key } = records.take_seen().map_err(of)?;
+        let RecordSummary { offset_delta, timestamp, has_key } = records.take_seen().map_err(of)?;
         if offset_delta != index {
             return Err(of(RecordFault::OffsetDelta { claimed: offset_delta }).into());
         }
@@ -442,13 +451,13 @@ fn verdict(max: i64, bad: Vec<BadTimestamp>, keyless: Vec<i32>) -> Result<i64, B
 /// As [`walk`], while they are inflated.
 fn walk_plain(
     header: &BatchHeader,
-    plain: &mut Plain<'_>,
-    mut judge: Judge,
+    plain: &mut DecompressedStream<'_>,
+    mut judge: RecordValidator,
     record_bytes_max: usize,
 ) -> Result<i64, BatchError> {
-    let blame = |index: i32, stop: Stop| match stop {
-        Stop::Inflate(error) => BatchError::Inflate(error),
-        Stop::Record(fault) => BatchError::Record(RecordError { index, fault }),
+    let blame = |index: i32, stop: WalkError| match stop {
+        WalkError::Inflate(error) => BatchError::Inflate(error),
+        WalkError::Record(fault) => BatchError::Record(RecordError { index, fault }),
     };
     while judge.index < header.record_count() {
         let ahead = plain.ahead();
@@ -481,12 +490,12 @@ fn walk_plain(
                 .map_err(|fault| blame(judge.index, fault.into()))?;
             judge.see(plain.long_record(header).map_err(|stop| blame(judge.index, stop))?)?;
         } else if next.is_some_and(|bytes| bytes <= there) || !plain.more()? {
-            return Err(blame(judge.index, Stop::Record(fault)));
+            return Err(blame(judge.index, WalkError::Record(fault)));
         }
     }
     // The end of the bytes must be the end of the stream, its checksum included.
     if plain.ahead().is_empty() && !plain.more()? {
         return judge.end();
     }
-    Err(blame(judge.index, Stop::Record(RecordFault::Leftover { bytes: plain.ahead().len() })))
+    Err(blame(judge.index, WalkError::Record(RecordFault::Leftover { bytes: plain.ahead().len() })))
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rustc_hash::{FxBuildHasher, FxHashSet};
 
-use super::who::Who;
+use super::identity::ClientIdentity;
 use crate::base::{Instant, NodeId, Now};
 
 /// Different refusals that a core tells in a second.
@@ -58,14 +58,14 @@ impl Audit {
     }
 
     /// Somebody has changed what has these names.
-    pub fn changed(&self, now: Now, who: &Who, action: &str, names: &[String]) {
+    pub fn changed(&self, now: Now, who: &ClientIdentity, action: &str, names: &[String]) {
         for names in names.chunks(NAMES_PER_LINE_MAX) {
             self.tell(now, who, action, &names.join(", "), None);
         }
     }
 
     /// Somebody was refused something.
-    pub fn refused(&self, now: Now, who: &Who, action: &str, what: &str) {
+    pub fn refused(&self, now: Now, who: &ClientIdentity, action: &str, what: &str) {
         let (since, told) = &mut *self.told.borrow_mut();
         if now.mono.since(*since) >= Duration::from_secs(1) {
             *since = now.mono;
@@ -96,7 +96,7 @@ impl Audit {
         waiting.borrow_mut().push(event);
     }
 
-    fn tell(&self, now: Now, who: &Who, action: &str, what: &str, left_out: Option<u64>) {
+    fn tell(&self, now: Now, who: &ClientIdentity, action: &str, what: &str, left_out: Option<u64>) {
         // As fields of text they are quoted: no name can forge a line.
         let (principal, address) = (&*who.principal, who.address.to_string());
         tracing::info!(target: "audit", principal, address, what, left_out, "{action}");

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rustc_hash::FxHashMap;
 
 use super::hosts::Hosts;
-use super::who::Who;
+use super::identity::ClientIdentity;
 use crate::metadata::{Acl, Operation, PatternType, ResourceType, WILDCARD};
 
 /// Everybody.
@@ -40,7 +40,7 @@ struct Entry {
 }
 
 impl Entry {
-    fn is_for(&self, who: &Who) -> bool {
+    fn is_for(&self, who: &ClientIdentity) -> bool {
         (self.principal == *who.principal || self.principal == EVERYBODY) && self.hosts.contains(who.address)
     }
 
@@ -100,7 +100,13 @@ impl Authorizer {
 
     /// Whether he may do that to the resource of this name.
     #[must_use]
-    pub fn allows(&self, who: &Who, operation: Operation, resource: ResourceType, name: &str) -> bool {
+    pub fn allows(
+        &self,
+        who: &ClientIdentity,
+        operation: Operation,
+        resource: ResourceType,
+        name: &str,
+    ) -> bool {
         if self.super_users.contains(&*who.principal) {
             return true;
         }
@@ -119,7 +125,7 @@ impl Authorizer {
 
     /// Whether there is any resource of that kind, existing or not, to which he may do it (KIP-679).
     #[must_use]
-    pub fn allows_any(&self, who: &Who, operation: Operation, resource: ResourceType) -> bool {
+    pub fn allows_any(&self, who: &ClientIdentity, operation: Operation, resource: ResourceType) -> bool {
         // Whatever nobody has thought of.
         if self.allows(who, operation, resource, "hardcode") {
             return true;

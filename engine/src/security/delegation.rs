@@ -33,7 +33,7 @@ pub enum TokenRefusal {
 /// A token that somebody asks for; see [`DelegationToken`].
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "as in the token")]
-pub struct TokenWish {
+pub struct NewTokenRequest {
     pub id: String,
     pub owner: String,
     pub requester: String,
@@ -55,11 +55,11 @@ fn at_most(asked_ms: i64, most_ms: i64) -> i64 {
     if asked_ms > 0 { asked_ms.min(most_ms) } else { most_ms }
 }
 
-impl TokenWish {
+impl NewTokenRequest {
     /// The token. It takes milliseconds.
     #[must_use]
     pub fn issue(self, settings: &DelegationSettings, now_ms: i64) -> DelegationToken {
-        let TokenWish { id, owner, requester, renewers, lifetime_ms } = self;
+        let NewTokenRequest { id, owner, requester, renewers, lifetime_ms } = self;
         let secret = hmac(&settings.secret_key.0, &id);
         let credential =
             |hash| Credential::of_password(hash, &password(&secret), id.clone().into(), ITERATIONS_MIN);

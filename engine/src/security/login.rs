@@ -7,10 +7,10 @@ use auth::sasl::Mechanism;
 use auth::scram::{ClientFirst, Credential, Exchange, Hash, ScramError};
 use auth::token;
 
-use super::who::Who;
+use super::identity::ClientIdentity;
 
 /// What logins are checked against.
-pub trait Book {
+pub trait CredentialStore {
     /// Whether this is the password of a user of PLAIN.
     fn is_password(&self, user: &str, password: &str) -> bool;
 
@@ -74,16 +74,16 @@ pub enum LoginError {
 
 /// What the broker says, and whether that was all.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Said {
+pub struct SaslReply {
     /// To the client.
     pub answer: Vec<u8>,
     /// Who it is, once that is clear.
-    pub done: Option<Done>,
+    pub done: Option<CompletedLogin>,
 }
 
 /// A login that succeeded.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Done {
+pub struct CompletedLogin {
     /// Who.
     pub user: String,
     /// Until when what was shown counts, in milliseconds since 1970.
@@ -92,11 +92,11 @@ pub struct Done {
     pub by_token: bool,
 }
 
-impl Done {
+impl CompletedLogin {
     /// Who that is, coming from there.
     #[must_use]
-    pub fn who(&self, address: IpAddr) -> Who {
-        Who { by_token: self.by_token, ..Who::user(&self.user, address) }
+    pub fn who(&self, address: IpAddr) -> ClientIdentity {
+        ClientIdentity { by_token: self.by_token, ..ClientIdentity::user(&self.user, address) }
     }
 }
 
@@ -155,7 +155,12 @@ impl Login {
     ///
     /// # Errors
     /// It is not who it says to be. Then nothing but another handshake would help, and the connection ends.
-    pub fn hear(&mut self, message: &[u8], book: &impl Book, nonce: &str) -> Result<Said, LoginError> {
+    pub fn hear(
+        &mut self,
+        message: &[u8],
+        book: &impl CredentialStore,
+        nonce: &str,
+    ) -> Result<SaslReply, LoginError> {
         let (mechanism, done) = match std::mem::take(&mut self.step) {
             Step::None => return Err(LoginError::NoMechanism),
             Step::Refused { why, .. } => return Err(LoginError::Token(why)),
@@ -168,13 +173,16 @@ impl Login {
                 match book.token(token) {
                     Ok(claims) if acts_as.is_none_or(|name| name == claims.subject) => {
                         let token::Claims { subject: user, expires_ms } = claims;
-                        (Mechanism::OAuthBearer, Done { user, expires_ms: Some(expires_ms), by_token: false })
+                        (
+                            Mechanism::OAuthBearer,
+                            CompletedLogin { user, expires_ms: Some(expires_ms), by_token: false },
+                        )
                     }
                     Ok(_) => return Err(LoginError::ActsAsAnother),
                     Err(error) => {
                         self.attempt += &format!(": {error}");
                         self.step = Step::Refused { is_raw, why: INVALID_TOKEN };
-                        return Ok(Said { answer: INVALID_TOKEN.into(), done: None });
+                        return Ok(SaslReply { answer: INVALID_TOKEN.into(), done: None });
                     }
                 }
             }
@@ -189,7 +197,7 @@ impl Login {
                 let (exchange, answer) = Exchange::begin(hash, &first, credential, nonce);
                 let (exchange, by_token) = (Box::new(exchange), first.is_token);
                 self.step = Step::Proves { mechanism, is_raw, exchange, user: first.user, by_token };
-                return Ok(Said { answer, done: None });
+                return Ok(SaslReply { answer, done: None });
             }
             Step::Proves { mechanism, exchange, user, by_token, .. } => {
                 let refused = || LoginError::Credentials(mechanism.name());
@@ -198,16 +206,16 @@ impl Login {
                     true => book.owner(&user).map(|(owner, end)| (owner, Some(end))).ok_or_else(refused)?,
                     false => (user, None),
                 };
-                let done = Done { user, expires_ms, by_token };
+                let done = CompletedLogin { user, expires_ms, by_token };
                 self.settle(mechanism, &done)?;
-                return Ok(Said { answer, done: Some(done) });
+                return Ok(SaslReply { answer, done: Some(done) });
             }
         };
         self.settle(mechanism, &done)?;
-        Ok(Said { answer: Vec::new(), done: Some(done) })
+        Ok(SaslReply { answer: Vec::new(), done: Some(done) })
     }
 
-    fn settle(&mut self, mechanism: Mechanism, done: &Done) -> Result<(), LoginError> {
+    fn settle(&mut self, mechanism: Mechanism, done: &CompletedLogin) -> Result<(), LoginError> {
         match &self.before {
             Some((_, before)) if *before != done.user => {
                 Err(LoginError::OtherUser { now: done.user.clone(), before: before.clone() })
@@ -220,7 +228,11 @@ impl Login {
     }
 }
 
-fn plain(message: &[u8], book: &impl Book, attempt: &mut String) -> Result<Done, LoginError> {
+fn plain(
+    message: &[u8],
+    book: &impl CredentialStore,
+    attempt: &mut String,
+) -> Result<CompletedLogin, LoginError> {
     let text = std::str::from_utf8(message).map_err(|_| LoginError::Password)?;
     let mut parts = text.split('\0');
     let (Some(acts_as), Some(user), Some(password), None) =
@@ -235,5 +247,5 @@ fn plain(message: &[u8], book: &impl Book, attempt: &mut String) -> Result<Done,
     if !acts_as.is_empty() && acts_as != user {
         return Err(LoginError::ActsAsAnother);
     }
-    Ok(Done { user: user.to_owned(), expires_ms: None, by_token: false })
+    Ok(CompletedLogin { user: user.to_owned(), expires_ms: None, by_token: false })
 }

@@ -14,16 +14,16 @@ mod audit;
 mod authorizer;
 mod delegation;
 mod hosts;
+mod identity;
 mod login;
 mod quota;
 #[cfg(test)]
 mod tests;
-mod who;
 
 pub use audit::{Audit, AuditEvent};
 pub use authorizer::Authorizer;
-pub use delegation::{TokenChange, TokenRefusal, TokenWish, add_token, live_hmac};
+pub use delegation::{NewTokenRequest, TokenChange, TokenRefusal, add_token, live_hmac};
 pub use hosts::Hosts;
-pub use login::{Book, Done, Login, LoginError, Said};
+pub use identity::ClientIdentity;
+pub use login::{CompletedLogin, CredentialStore, Login, LoginError, SaslReply};
 pub use quota::{Limits, Meters, Quota, amounts_for, check_amount};
-pub use who::Who;

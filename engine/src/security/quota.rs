@@ -12,7 +12,7 @@ use std::time::Duration;
 use rustc_hash::FxHashMap;
 
 use crate::base::Instant;
-use crate::metadata::{Amount, QuotaEntity, Quotas, Quoted};
+use crate::metadata::{QuotaEntity, QuotaEntityName, QuotaValue, Quotas};
 
 /// How much may be taken ahead of time.
 const AHEAD: Duration = Duration::from_secs(1);
@@ -89,9 +89,9 @@ fn found<'a>(
     user: &str,
     client_id: &str,
     quota: Quota,
-) -> Option<(Amount, &'a QuotaEntity)> {
-    let named = |name: &str| Some(Quoted::Name(name.to_owned()));
-    let default = || Some(Quoted::Default);
+) -> Option<(QuotaValue, &'a QuotaEntity)> {
+    let named = |name: &str| Some(QuotaEntityName::Name(name.to_owned()));
+    let default = || Some(QuotaEntityName::Default);
     let entity = |user, client_id| QuotaEntity { user, client_id, ip: None };
     [
         entity(named(user), named(client_id)),
@@ -178,7 +178,7 @@ impl Meters {
         const QUOTA: Quota = Quota::Connections;
         let address = address.to_string();
         let of = |ip| quotas.get(&QuotaEntity { ip: Some(ip), ..QuotaEntity::default() })?.get(QUOTA.name());
-        let own = of(Quoted::Name(address.clone())).or_else(|| of(Quoted::Default));
+        let own = of(QuotaEntityName::Name(address.clone())).or_else(|| of(QuotaEntityName::Default));
         let meters = [
             own.map(|rate| self.of(QUOTA, rate.get(), [Some(&address), None])),
             rate_max.map(|rate| self.of(QUOTA, rate.into(), [None, None])),

@@ -4,9 +4,9 @@ use smallvec::SmallVec;
 
 use crate::base::{Bug, LeaderEpoch, Offset, planted};
 use crate::io::{Disk, DiskError, DiskFault, Slice};
-use crate::log::DamagedRange;
+use crate::log::CorruptRange;
 use crate::log::index::AbortedTxn;
-use crate::log::scan::Damaged;
+use crate::log::scan::CorruptBatch;
 use crate::partition::hosted::Partition;
 
 /// The offsets that limit reads of a partition, and its leader epoch.
@@ -125,13 +125,13 @@ pub enum FetchError {
     Disk(#[from] DiskError),
     /// The segment has no valid batch at this position.
     #[error(transparent)]
-    Corrupt(#[from] Damaged),
+    Corrupt(#[from] CorruptBatch),
     /// The offset is in a quarantined corrupt range. The end of the range is the next readable offset.
     #[error("offsets {} to {} are quarantined as corrupt: {}", .0.first, .0.end.plus(-1), .0.cause.name())]
-    Quarantined(DamagedRange),
+    Quarantined(CorruptRange),
     /// The offset lies in a corrupt range that another replica is expected to supply, so the reader should retry.
     #[error("offsets {} to {} are corrupt and await repair from another replica", .0.first, .0.end.plus(-1))]
-    Repairing(DamagedRange),
+    Repairing(CorruptRange),
 }
 
 impl FetchError {

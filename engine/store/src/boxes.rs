@@ -11,20 +11,20 @@ use std::thread::LocalKey;
 const SPARE_MAX: usize = 4096;
 
 /// A thread's empty boxes for one kind of value.
-pub(crate) type Spare<T> = RefCell<Vec<Rc<MaybeUninit<T>>>>;
+pub(crate) type BoxPool<T> = RefCell<Vec<Rc<MaybeUninit<T>>>>;
 
 /// A value whose boxes are used again.
 pub(crate) trait Boxed: Sized + 'static {
     /// Where this thread keeps its empty boxes for it.
-    fn spare() -> &'static LocalKey<Spare<Self>>;
+    fn spare() -> &'static LocalKey<BoxPool<Self>>;
 }
 
 /// Shares a value by reference count; the last owner on this thread keeps the box for the next value.
 #[derive(Debug)]
-pub(crate) struct Kept<T: Boxed>(ManuallyDrop<Rc<T>>);
+pub(crate) struct PooledRc<T: Boxed>(ManuallyDrop<Rc<T>>);
 
-impl<T: Boxed> Kept<T> {
-    pub(crate) fn new(value: T) -> Kept<T> {
+impl<T: Boxed> PooledRc<T> {
+    pub(crate) fn new(value: T) -> PooledRc<T> {
         let spare = T::spare().try_with(|spare| spare.borrow_mut().pop()).ok().flatten();
         let rc = match spare {
             Some(mut empty) => {
@@ -34,17 +34,17 @@ impl<T: Boxed> Kept<T> {
             }
             None => Rc::new(value),
         };
-        Kept(ManuallyDrop::new(rc))
+        PooledRc(ManuallyDrop::new(rc))
     }
 }
 
-impl<T: Boxed> Clone for Kept<T> {
+impl<T: Boxed> Clone for PooledRc<T> {
     fn clone(&self) -> Self {
-        Kept(self.0.clone())
+        PooledRc(self.0.clone())
     }
 }
 
-impl<T: Boxed> Deref for Kept<T> {
+impl<T: Boxed> Deref for PooledRc<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -52,7 +52,7 @@ impl<T: Boxed> Deref for Kept<T> {
     }
 }
 
-impl<T: Boxed> Drop for Kept<T> {
+impl<T: Boxed> Drop for PooledRc<T> {
     fn drop(&mut self) {
         // SAFETY: `self.0` is not used after this.
         let mut rc = unsafe { ManuallyDrop::take(&mut self.0) };
@@ -89,8 +89,8 @@ mod tests {
     }
 
     impl Boxed for Noted {
-        fn spare() -> &'static LocalKey<Spare<Noted>> {
-            thread_local! { static SPARE: Spare<Noted> = const { RefCell::new(Vec::new()) } }
+        fn spare() -> &'static LocalKey<BoxPool<Noted>> {
+            thread_local! { static SPARE: BoxPool<Noted> = const { RefCell::new(Vec::new()) } }
             &SPARE
         }
     }
@@ -98,14 +98,14 @@ mod tests {
     #[test]
     fn a_value_is_dropped_once_with_its_last_owner_and_its_box_serves_the_next() {
         let dropped = Rc::new(RefCell::new(Vec::new()));
-        let first = Kept::new(Noted(dropped.clone(), 1));
+        let first = PooledRc::new(Noted(dropped.clone(), 1));
         let place = std::ptr::from_ref::<Noted>(&first);
         let other = first.clone();
         drop(first);
         assert_eq!((dropped.borrow().len(), other.1), (0, 1));
         drop(other);
         assert_eq!(*dropped.borrow(), [1]);
-        let second = Kept::new(Noted(dropped.clone(), 2));
+        let second = PooledRc::new(Noted(dropped.clone(), 2));
         assert_eq!(std::ptr::from_ref::<Noted>(&second), place, "the same box");
         assert_eq!(second.1, 2);
         drop(second);

@@ -6,12 +6,12 @@ use std::thread::LocalKey;
 
 use engine::io::Credit;
 
-use crate::boxes::{Boxed, Kept, Spare};
+use crate::boxes::{BoxPool, Boxed, PooledRc};
 use crate::memory::Memory;
 
 impl Boxed for Buf {
-    fn spare() -> &'static LocalKey<Spare<Buf>> {
-        thread_local! { static SPARE: Spare<Buf> = const { RefCell::new(Vec::new()) } }
+    fn spare() -> &'static LocalKey<BoxPool<Buf>> {
+        thread_local! { static SPARE: BoxPool<Buf> = const { RefCell::new(Vec::new()) } }
         &SPARE
     }
 }
@@ -41,7 +41,7 @@ impl DerefMut for Buf {
 /// Sealed memory of the pool: what was filled here or read from a file.
 #[derive(Clone, Debug)]
 pub struct Chunk {
-    buf: Kept<Buf>,
+    buf: PooledRc<Buf>,
     len: usize,
 }
 
@@ -49,7 +49,7 @@ impl Chunk {
     pub(crate) fn sealed(mut buf: Buf, len: usize) -> Chunk {
         assert!(len <= buf.len(), "{len} bytes of a buffer of {}", buf.len());
         buf.memory.seal(len);
-        Chunk { buf: Kept::new(buf), len }
+        Chunk { buf: PooledRc::new(buf), len }
     }
 
     pub(crate) fn memory(&self) -> &Memory {

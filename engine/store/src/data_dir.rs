@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use engine::io::DiskSpace;
 use rustix::fs::FlockOperation;
 
-use crate::names;
+use crate::blocking_fs;
 
 /// Held for as long as this process may write to the directory.
 #[derive(Debug)]
@@ -101,7 +101,7 @@ impl DataDir {
 /// # Errors
 /// Those of `statvfs`.
 pub fn space(dir: &Path) -> io::Result<DiskSpace> {
-    names::space(dir)
+    blocking_fs::space(dir)
 }
 
 /// Removes the ballast, a file that is there for this. The bytes that it gave back, 0 if there was none.

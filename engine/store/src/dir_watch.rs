@@ -8,14 +8,14 @@ use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
-use engine::io::{FileId, Loss, Seen, loss};
+use engine::io::{FileId, PathLoss, PathState, loss};
 use rustix::fs::{Stat, StatVfsMountFlags};
 use rustix::io::Errno;
 
 /// Some files and directories, all of which must stay.
 #[derive(Debug)]
 pub struct DirWatch {
-    parts: Vec<Part>,
+    parts: Vec<WatchedPath>,
     /// Those that are not there yet.
     awaited: Vec<PathBuf>,
     /// The last list of mounts; its memory is used again.
@@ -25,7 +25,7 @@ pub struct DirWatch {
 }
 
 #[derive(Debug)]
-struct Part {
+struct WatchedPath {
     path: PathBuf,
     open: File,
     id: FileId,
@@ -33,9 +33,9 @@ struct Part {
 
 /// What a look found.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Look {
+pub struct DirCheck {
     /// The first part that is lost.
-    pub lost: Option<(PathBuf, Loss)>,
+    pub lost: Option<(PathBuf, PathLoss)>,
     /// The file system takes no writes.
     pub read_only: bool,
 }
@@ -48,7 +48,7 @@ impl DirWatch {
     pub fn begin(root: &Path, parts: &[&str], later: &[&str]) -> io::Result<DirWatch> {
         // What lies around the others comes first: it is what a person needs to know.
         let paths = std::iter::once(root.to_owned()).chain(parts.iter().map(|part| root.join(part)));
-        let parts = paths.map(Part::open).collect::<io::Result<Vec<Part>>>()?;
+        let parts = paths.map(WatchedPath::open).collect::<io::Result<Vec<WatchedPath>>>()?;
         let device = parts[0].id.device;
         let mut watch = DirWatch {
             parts,
@@ -64,13 +64,13 @@ impl DirWatch {
     fn take_in(&mut self) {
         let parts = &mut self.parts;
         self.awaited.retain(|path| match seen(path) {
-            Seen::File(_) => Part::open(path.clone()).map(|part| parts.push(part)).is_err(),
+            PathState::File(_) => WatchedPath::open(path.clone()).map(|part| parts.push(part)).is_err(),
             _ => true,
         });
     }
 
     /// Looks once: a system call for each part, and nothing from the heap while all is well.
-    pub fn look(&mut self) -> Look {
+    pub fn look(&mut self) -> DirCheck {
         let lost = self
             .parts
             .iter()
@@ -83,15 +83,15 @@ impl DirWatch {
         self.mounts.clear();
         // Without the list nothing is known of that.
         let _ = File::open("/proc/self/mountinfo").and_then(|mut list| list.read_to_string(&mut self.mounts));
-        Look { lost, read_only: read_only || has_given_up(&self.device, &self.mounts) }
+        DirCheck { lost, read_only: read_only || has_given_up(&self.device, &self.mounts) }
     }
 }
 
-impl Part {
-    fn open(path: PathBuf) -> io::Result<Part> {
+impl WatchedPath {
+    fn open(path: PathBuf) -> io::Result<WatchedPath> {
         let open = File::open(&path)?;
         let id = id(&rustix::fs::fstat(&open)?);
-        Ok(Part { path, open, id })
+        Ok(WatchedPath { path, open, id })
     }
 }
 
@@ -103,11 +103,11 @@ fn has_given_up(device: &str, mounts: &str) -> bool {
     mounts.lines().filter(of_device).any(has_given_up)
 }
 
-fn seen(path: &Path) -> Seen {
+fn seen(path: &Path) -> PathState {
     match rustix::fs::stat(path) {
-        Ok(stat) => Seen::File(id(&stat)),
-        Err(Errno::NOENT | Errno::NOTDIR | Errno::STALE) => Seen::Nothing,
-        Err(_) => Seen::Unknown,
+        Ok(stat) => PathState::File(id(&stat)),
+        Err(Errno::NOENT | Errno::NOTDIR | Errno::STALE) => PathState::Nothing,
+        Err(_) => PathState::Unknown,
     }
 }
 
@@ -128,7 +128,7 @@ mod tests {
         fs::create_dir_all(root.join("meta")).unwrap();
         fs::write(root.join("lock"), "1").unwrap();
         let mut watch = DirWatch::begin(&root, &["lock", "meta"], &["topics"]).unwrap();
-        assert_eq!(watch.look(), Look::default());
+        assert_eq!(watch.look(), DirCheck::default());
         (dir, root, watch)
     }
 
@@ -138,7 +138,7 @@ mod tests {
             let (_dir, root, mut watch) = watched();
             fs::rename(root.join(removed), root.with_extension("away")).unwrap();
             let lost = watch.look().lost;
-            assert_eq!(lost, Some((root.join(named), Loss::Gone)), "without {removed:?}");
+            assert_eq!(lost, Some((root.join(named), PathLoss::Gone)), "without {removed:?}");
         }
     }
 
@@ -148,7 +148,7 @@ mod tests {
         // Some file systems give the number of what was just removed to the next.
         fs::remove_dir(root.join("meta")).unwrap();
         fs::create_dir(root.join("meta")).unwrap();
-        assert_eq!(watch.look().lost, Some((root.join("meta"), Loss::Replaced)));
+        assert_eq!(watch.look().lost, Some((root.join("meta"), PathLoss::Replaced)));
     }
 
     #[test]
@@ -165,6 +165,6 @@ mod tests {
         fs::create_dir(root.join("topics")).unwrap();
         assert_eq!(watch.look().lost, None);
         fs::remove_dir(root.join("topics")).unwrap();
-        assert_eq!(watch.look().lost, Some((root.join("topics"), Loss::Gone)));
+        assert_eq!(watch.look().lost, Some((root.join("topics"), PathLoss::Gone)));
     }
 }

@@ -21,19 +21,19 @@ use engine::io::{
 };
 use futures_channel::oneshot;
 
+use crate::blocking_fs::{self, SmallFileRead};
 use crate::chunk::{Buf, Chunk};
 use crate::failpoint::{Moment, Step};
 use crate::fairness;
-use crate::faults::{FaultPoints, Skip};
+use crate::faults::{FaultPoints, SkippedSync};
 use crate::file::{File, OpenFile, disk_error};
 use crate::in_place;
 use crate::memory::Memory;
-use crate::names::{self, Small};
 use crate::page_cache;
 use crate::pool::{Pool, PoolStats};
 use crate::ring::{self, Sleep, spawn};
-use crate::transfers::{self, Direct};
-use crate::watch::within;
+use crate::transfers::{self, DirectFile};
+use crate::watchdog::within;
 use crate::write_back::WriteBack;
 use crate::write_gate::blocks_share_pages;
 
@@ -218,23 +218,23 @@ impl RingDisk {
 
     /// One sync of the whole file system, and a flush of one file for the device's own cache.
     async fn sync_file_system(&self, files: &[File]) -> DiskResult<()> {
-        if self.inner.faults.skips(Skip::SyncFs) {
+        if self.inner.faults.skips(SkippedSync::SyncFs) {
             return Ok(());
         }
         let root = self.inner.root_fd.clone();
         let Some(first) = files.first() else {
             let data = FileName::new("data");
-            let sync = move || names::sync_all(root.as_fd(), root.as_fd());
+            let sync = move || blocking_fs::sync_all(root.as_fd(), root.as_fd());
             return self.run_blocking(DiskOp::SyncDir, &data, sync).await;
         };
         let name = &first.inner.name;
         let witness =
             first.inner.fd().try_clone_to_owned().map_err(|e| disk_error(DiskOp::Flush, name, &e))?;
-        self.run_blocking(DiskOp::Flush, name, move || names::sync_all(root.as_fd(), witness)).await
+        self.run_blocking(DiskOp::Flush, name, move || blocking_fs::sync_all(root.as_fd(), witness)).await
     }
 
     async fn flush_one(&self, file: &File) -> DiskResult<()> {
-        if self.inner.faults.skips(Skip::Flush) {
+        if self.inner.faults.skips(SkippedSync::Flush) {
             return Ok(());
         }
         self.run(DiskOp::Flush, file, pin!(file.flush())).await
@@ -324,8 +324,8 @@ impl Disk for RingDisk {
 
     async fn open(&self, name: &FileName, how: Open) -> DiskResult<File> {
         let path = self.path(name);
-        let fd = self.run_blocking(DiskOp::Open, name, move || names::open(&path, how)).await?;
-        let direct = self.in_time(DiskOp::Open, name, pin!(Direct::new(fd))).await?;
+        let fd = self.run_blocking(DiskOp::Open, name, move || blocking_fs::open(&path, how)).await?;
+        let direct = self.in_time(DiskOp::Open, name, pin!(DirectFile::new(fd))).await?;
         Ok(File { inner: Rc::new(OpenFile::new(direct, name.clone())) })
     }
 
@@ -374,7 +374,7 @@ impl Disk for RingDisk {
         step.reached(Moment::Before);
         fairness::note_write();
         let work = fairness::begin();
-        let written = file.inner.cached().and_then(|cached| names::write_all_at(cached, at, &chunk));
+        let written = file.inner.cached().and_then(|cached| blocking_fs::write_all_at(cached, at, &chunk));
         drop(permit);
         written.map_err(|e| disk_error(DiskOp::Write, &file.inner.name, &e))?;
         step.reached(Moment::After);
@@ -384,7 +384,7 @@ impl Disk for RingDisk {
     }
 
     async fn write_durably(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
-        if self.inner.faults.skips(Skip::Flush) {
+        if self.inner.faults.skips(SkippedSync::Flush) {
             return self.write(file, at, chunk).await;
         }
         check_transfer(at, chunk.len());
@@ -396,7 +396,7 @@ impl Disk for RingDisk {
         // This write includes a flush, so direct writes only wait for it if they could share its page.
         let is_exclusive = blocks_share_pages(file.inner.fd());
         let _permit = if is_exclusive { Some(file.inner.writes.enter_buffered().await) } else { None };
-        self.run_blocking(DiskOp::Write, name, move || names::write_durably(&fd, at, &bytes)).await
+        self.run_blocking(DiskOp::Write, name, move || blocking_fs::write_durably(&fd, at, &bytes)).await
     }
 
     async fn read(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
@@ -478,26 +478,26 @@ impl Disk for RingDisk {
 
     async fn rename(&self, from: &FileName, to: &FileName) -> DiskResult<()> {
         let (old, new) = (self.path(from), self.path(to));
-        let rename = move || names::rename(&old, &new);
+        let rename = move || blocking_fs::rename(&old, &new);
         self.run_step(Step::renames(from, to), DiskOp::Rename, from, rename).await
     }
 
     async fn rename_to_new(&self, from: &FileName, to: &FileName) -> DiskResult<()> {
         let (old, new) = (self.path(from), self.path(to));
-        let rename = move || names::rename_to_new(&old, &new);
+        let rename = move || blocking_fs::rename_to_new(&old, &new);
         self.run_step(Step::renames(from, to), DiskOp::Rename, from, rename).await
     }
 
     async fn remove(&self, name: &FileName) -> DiskResult<()> {
         let path = self.path(name);
-        self.run_blocking(DiskOp::Remove, name, move || names::remove(&path)).await
+        self.run_blocking(DiskOp::Remove, name, move || blocking_fs::remove(&path)).await
     }
 
     async fn make_dir(&self, dir: &FileName) -> DiskResult<()> {
         let (root, name) = (self.inner.root.clone(), dir.clone());
-        let sync = !self.inner.faults.skips(Skip::SyncDir);
+        let sync = !self.inner.faults.skips(SkippedSync::SyncDir);
         self.run_blocking(DiskOp::MakeDir, dir, move || {
-            let made = names::make_dir(&root, &name)?;
+            let made = blocking_fs::make_dir(&root, &name)?;
             if sync { made.sync() } else { Ok(()) }
         })
         .await
@@ -505,7 +505,7 @@ impl Disk for RingDisk {
 
     async fn add_dir(&self, dir: &FileName) -> DiskResult<()> {
         let (root, name) = (self.inner.root.clone(), dir.clone());
-        self.run_blocking(DiskOp::MakeDir, dir, move || names::make_dir(&root, &name).map(drop)).await
+        self.run_blocking(DiskOp::MakeDir, dir, move || blocking_fs::make_dir(&root, &name).map(drop)).await
     }
 
     async fn sync_all(&self, files: &[File]) -> DiskResult<()> {
@@ -514,15 +514,15 @@ impl Disk for RingDisk {
 
     async fn sync_dir(&self, dir: &FileName) -> DiskResult<()> {
         let path = self.path(dir);
-        if self.inner.faults.skips(Skip::SyncDir) {
+        if self.inner.faults.skips(SkippedSync::SyncDir) {
             return Ok(());
         }
-        self.run_blocking(DiskOp::SyncDir, dir, move || names::sync_dir(&path)).await
+        self.run_blocking(DiskOp::SyncDir, dir, move || blocking_fs::sync_dir(&path)).await
     }
 
     async fn list(&self, dir: &FileName) -> DiskResult<Vec<DirEntry>> {
         let (root, name) = (self.inner.root.clone(), dir.clone());
-        self.run_blocking(DiskOp::List, dir, move || names::list(&root, &name)).await
+        self.run_blocking(DiskOp::List, dir, move || blocking_fs::list(&root, &name)).await
     }
 
     async fn replace(&self, name: &FileName, bytes: Vec<u8>) -> DiskResult<()> {
@@ -531,17 +531,17 @@ impl Disk for RingDisk {
         let temporary = path.with_file_name(format!("tmp-{}-{number}", name.base()));
         let step = Step::of(DiskOp::Replace, name);
         self.run_blocking(DiskOp::Replace, name, move || {
-            names::replace(&path, &temporary, &bytes, || step.reached(Moment::Inside))
+            blocking_fs::replace(&path, &temporary, &bytes, || step.reached(Moment::Inside))
         })
         .await
     }
 
     async fn read_small(&self, name: &FileName, max: usize) -> DiskResult<Option<Vec<u8>>> {
         let path = self.path(name);
-        match self.run_blocking(DiskOp::Read, name, move || names::read_small(&path, max)).await? {
-            Small::Missing => Ok(None),
-            Small::Bytes(bytes) => Ok(Some(bytes)),
-            Small::TooLarge => {
+        match self.run_blocking(DiskOp::Read, name, move || blocking_fs::read_small(&path, max)).await? {
+            SmallFileRead::Missing => Ok(None),
+            SmallFileRead::Bytes(bytes) => Ok(Some(bytes)),
+            SmallFileRead::TooLarge => {
                 Err(DiskError { op: DiskOp::Read, file: name.clone(), fault: DiskFault::TooLarge, errno: 0 })
             }
         }
@@ -558,6 +558,6 @@ impl Disk for RingDisk {
     async fn space(&self) -> DiskResult<DiskSpace> {
         // Asked several times a second for ever: nothing of ours is allocated for it.
         let root = self.inner.root.clone();
-        self.run_blocking(DiskOp::List, &self.inner.lock, move || names::space(&root)).await
+        self.run_blocking(DiskOp::List, &self.inner.lock, move || blocking_fs::space(&root)).await
     }
 }

@@ -62,7 +62,7 @@ impl Step {
     }
 }
 
-struct Wanted {
+struct FailpointConfig {
     step: String,
     hit: u64,
     only_while: Option<PathBuf>,
@@ -71,13 +71,13 @@ struct Wanted {
     seen: Mutex<BTreeSet<String>>,
 }
 
-static WANTED: LazyLock<Option<Wanted>> = LazyLock::new(|| {
+static WANTED: LazyLock<Option<FailpointConfig>> = LazyLock::new(|| {
     let text = |name: &str| std::env::var(name).ok();
     let (step, trace) = (text("FAILPOINT"), text("FAILPOINT_TRACE"));
     if step.is_none() && trace.is_none() {
         return None;
     }
-    Some(Wanted {
+    Some(FailpointConfig {
         step: step.unwrap_or_default(),
         hit: text("FAILPOINT_HIT").map_or(1, |hit| hit.parse().expect("FAILPOINT_HIT is a number")),
         only_while: text("FAILPOINT_WHILE").map(PathBuf::from),
@@ -87,7 +87,7 @@ static WANTED: LazyLock<Option<Wanted>> = LazyLock::new(|| {
     })
 });
 
-impl Wanted {
+impl FailpointConfig {
     fn reached(&self, step: &str) {
         if self.only_while.as_ref().is_some_and(|file| !file.exists()) {
             return;

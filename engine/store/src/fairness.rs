@@ -37,15 +37,15 @@ thread_local! {
 
 /// A piece of work that began.
 #[derive(Debug)]
-pub struct Work(());
+pub struct WorkSlice(());
 
-/// Begins a piece of work: synchronous, without an await before [`Work::end`].
+/// Begins a piece of work: synchronous, without an await before [`WorkSlice::end`].
 #[must_use]
-pub fn begin() -> Work {
-    Work(())
+pub fn begin() -> WorkSlice {
+    WorkSlice(())
 }
 
-impl Work {
+impl WorkSlice {
     /// Ends it, and waits for the ring's turn if that has come.
     pub async fn end(self) {
         let now = Instant::now();
@@ -69,7 +69,7 @@ pub fn is_writing() -> bool {
 }
 
 /// Beside writes, waits for a turn that has time left for a step of long work. Many futures of one task may wait here: they do not all
-/// go on in the same turn, as they would behind [`Work::end`].
+/// go on in the same turn, as they would behind [`WorkSlice::end`].
 pub async fn give_way() {
     while is_writing() && !ring::take_step(Instant::now()) {
         ring::visit().await;

@@ -5,7 +5,7 @@ use std::cell::Cell;
 
 /// A way to make something durable, left out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Skip {
+pub enum SkippedSync {
     /// The flush of one file.
     Flush,
     /// The file-system sync that stands for the flushes of many.
@@ -18,13 +18,13 @@ pub enum Skip {
 #[derive(Debug, Default)]
 pub struct FaultPoints {
     /// This promise is made and not kept.
-    pub skip: Cell<Option<Skip>>,
+    pub skip: Cell<Option<SkippedSync>>,
     /// A write is held back before it is issued while this is set, as a hung disk would.
     pub stall_writes: Cell<bool>,
 }
 
 impl FaultPoints {
-    pub(crate) fn skips(&self, what: Skip) -> bool {
+    pub(crate) fn skips(&self, what: SkippedSync) -> bool {
         cfg!(feature = "fault-points") && self.skip.get() == Some(what)
     }
 

@@ -7,8 +7,8 @@ use std::rc::Rc;
 
 use engine::io::{DiskError, DiskFault, DiskOp, FileName};
 
-use crate::names;
-use crate::transfers::Direct;
+use crate::blocking_fs;
+use crate::transfers::DirectFile;
 use crate::write_gate::WriteGate;
 
 /// An open file.
@@ -20,7 +20,7 @@ pub struct File {
 #[derive(Debug)]
 pub(crate) struct OpenFile {
     /// `None` once it is being closed.
-    direct: Option<Direct>,
+    direct: Option<DirectFile>,
     pub(crate) name: FileName,
     /// The same file through the page cache, once something was written so.
     cached: OnceCell<OwnedFd>,
@@ -28,7 +28,7 @@ pub(crate) struct OpenFile {
 }
 
 impl OpenFile {
-    pub(crate) fn new(direct: Direct, name: FileName) -> OpenFile {
+    pub(crate) fn new(direct: DirectFile, name: FileName) -> OpenFile {
         OpenFile { direct: Some(direct), name, cached: OnceCell::new(), writes: WriteGate::default() }
     }
 
@@ -38,7 +38,7 @@ impl OpenFile {
             return Ok(file);
         }
         // It is open already, so this looks nothing up on the disk.
-        let file = names::open_cached(self.fd())?;
+        let file = blocking_fs::open_cached(self.fd())?;
         Ok(self.cached.get_or_init(|| file))
     }
 
@@ -46,7 +46,7 @@ impl OpenFile {
         self.direct().fd()
     }
 
-    pub(crate) fn direct(&self) -> &Direct {
+    pub(crate) fn direct(&self) -> &DirectFile {
         self.direct.as_ref().expect("it is open while it lives")
     }
 }

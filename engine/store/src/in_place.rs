@@ -27,7 +27,7 @@ const PLAIN: u32 = 0x1 | 0x1000;
 /// `struct fiemap` of the kernel, and room for its answer.
 #[repr(C)]
 #[derive(Default)]
-struct Map {
+struct Fiemap {
     start: u64,
     length: u64,
     flags: u32,
@@ -74,9 +74,9 @@ fn written(file: impl AsFd) -> io::Result<u64> {
     let len = u64::try_from(fstat(&file)?.st_size).unwrap_or(0);
     let mut end = 0;
     while end < len {
-        let mut map = Map { start: end, length: len - end, room: EXTENTS as u32, ..Map::default() };
+        let mut map = Fiemap { start: end, length: len - end, room: EXTENTS as u32, ..Fiemap::default() };
         // SAFETY: this is the structure of that call, with room for as many extents as it says.
-        unsafe { ioctl(&file, Updater::<MAP, Map>::new(&mut map)) }?;
+        unsafe { ioctl(&file, Updater::<MAP, Fiemap>::new(&mut map)) }?;
         for extent in &map.extents[..(map.mapped as usize).min(EXTENTS)] {
             if extent.logical > end || extent.flags & !PLAIN != 0 {
                 return Ok(end.min(len));

@@ -2,7 +2,7 @@
 //!
 //! A chunk is counted on its own core only, so a slice of one cannot cross to another. Its bytes can:
 //! the owner keeps the slice, hands out where the bytes lie, and drops the slice when the borrower
-//! says so. Order: the owner makes [`Lent`]s and keeps their slices; the borrower wraps them in a
+//! says so. Order: the owner makes [`LentSlice`]s and keeps their slices; the borrower wraps them in a
 //! [`Loan`] at once; the loan's `release` tells the owner, who then drops the slices.
 
 use engine::io::Slice;
@@ -11,20 +11,20 @@ use crate::Chunk;
 
 /// Where the bytes of a lent slice lie. Only a [`Loan`] reads them.
 #[derive(Debug)]
-pub struct Lent {
+pub struct LentSlice {
     at: *const u8,
     len: usize,
 }
 
 // SAFETY: it is an address; the bytes there are read through a `Loan` alone, whose contract says
 // that the owner keeps them sealed and alive meanwhile. Sealed bytes are written by nobody.
-unsafe impl Send for Lent {}
+unsafe impl Send for LentSlice {}
 
-impl Lent {
+impl LentSlice {
     /// Lends the bytes of a slice, which its owner keeps until the loan is released.
     #[must_use]
-    pub fn new(slice: &Slice<Chunk>) -> Lent {
-        Lent { at: slice.as_ptr(), len: slice.len() }
+    pub fn new(slice: &Slice<Chunk>) -> LentSlice {
+        LentSlice { at: slice.as_ptr(), len: slice.len() }
     }
 
     /// How many bytes.
@@ -37,14 +37,14 @@ impl Lent {
 
 /// Slices borrowed from another core. Dropping it releases them.
 pub struct Loan {
-    slices: Vec<Lent>,
+    slices: Vec<LentSlice>,
     release: Option<Box<dyn FnOnce()>>,
 }
 
 impl Loan {
     /// A loan of these slices; `release` runs once, when it ends.
     #[must_use]
-    pub fn new(slices: Vec<Lent>, release: impl FnOnce() + 'static) -> Loan {
+    pub fn new(slices: Vec<LentSlice>, release: impl FnOnce() + 'static) -> Loan {
         Loan { slices, release: Some(Box::new(release)) }
     }
 
@@ -62,13 +62,13 @@ impl Loan {
 }
 
 impl engine::io::Loan<Chunk> for Loan {
-    type Lent = Lent;
+    type Lent = LentSlice;
 
-    fn lend(slice: &Slice<Chunk>) -> Lent {
-        Lent::new(slice)
+    fn lend(slice: &Slice<Chunk>) -> LentSlice {
+        LentSlice::new(slice)
     }
 
-    fn new(slices: Vec<Lent>, release: impl FnOnce() + 'static) -> Loan {
+    fn new(slices: Vec<LentSlice>, release: impl FnOnce() + 'static) -> Loan {
         Loan::new(slices, release)
     }
 

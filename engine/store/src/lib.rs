@@ -37,15 +37,16 @@
 //! - Buffered writes are the only calls that may block an executor's thread. They are suspended when `write_back`
 //!   detects blocking.
 
-pub mod aside;
 pub mod clock;
 pub mod data_dir;
 pub mod fairness;
 pub mod heap;
 pub mod large_pages;
 pub mod lend;
+pub mod offload;
 pub mod runtime;
 
+mod blocking_fs;
 mod boxes;
 mod chunk;
 mod dir_watch;
@@ -53,23 +54,22 @@ mod disk;
 mod failpoint;
 mod faults;
 mod file;
-mod guest_region;
+mod glommio_region;
 mod in_place;
 mod memory;
-mod names;
 mod page_cache;
 mod pool;
 mod read_only;
 mod ring;
 mod transfers;
-mod watch;
+mod watchdog;
 mod write_back;
 mod write_gate;
 
 pub use chunk::{Buf, Chunk};
-pub use dir_watch::{DirWatch, Look};
+pub use dir_watch::{DirCheck, DirWatch};
 pub use disk::{DiskSettings, OP_DEADLINE, RingDisk, SYNCFS_ABOVE, ops_in_flight};
-pub use faults::{FaultPoints, Skip};
+pub use faults::{FaultPoints, SkippedSync};
 pub use file::File;
 pub use pool::PoolStats;
 pub use read_only::ReadOnlyDisk;

@@ -11,7 +11,7 @@ use buddy_alloc::buddy_alloc::{BuddyAlloc, BuddyAllocParam};
 use engine::io::BLOCK;
 use glommio::io::{DmaBuffer, ReadResult};
 
-use crate::guest_region::GuestRegion;
+use crate::glommio_region::GlommioRegion;
 use crate::large_pages;
 
 /// The kernel takes no larger piece of a region at once.
@@ -71,7 +71,7 @@ impl Region {
     /// A buffer of `bytes`, a power of two of at least a block, if the region has one.
     pub(crate) fn take(self: &Rc<Self>, bytes: usize) -> Option<Memory> {
         let at = NonNull::new(self.blocks.borrow_mut().malloc(bytes))?;
-        Some(Memory { at, bytes, home: Home::Region(self.clone()) })
+        Some(Memory { at, bytes, home: BufferOrigin::Region(self.clone()) })
     }
 }
 
@@ -92,11 +92,11 @@ impl fmt::Debug for Region {
 pub(crate) struct Memory {
     at: NonNull<u8>,
     bytes: usize,
-    home: Home,
+    home: BufferOrigin,
 }
 
 /// Whose a buffer is.
-enum Home {
+enum BufferOrigin {
     Region(Rc<Region>),
     Heap,
     /// glommio writes from nothing but its own buffers …
@@ -114,14 +114,14 @@ impl Memory {
         // SAFETY: a buffer has at least a block.
         let at = unsafe { alloc_zeroed(layout) };
         let at = NonNull::new(at).unwrap_or_else(|| handle_alloc_error(layout));
-        Memory { at, bytes, home: Home::Heap }
+        Memory { at, bytes, home: BufferOrigin::Heap }
     }
 
     /// A buffer of `bytes` from glommio's region, if that has one.
-    pub(crate) fn from_glommio(region: GuestRegion, bytes: usize) -> Option<Memory> {
+    pub(crate) fn from_glommio(region: GlommioRegion, bytes: usize) -> Option<Memory> {
         let mut buffer = glommio::allocate_dma_buffer(bytes);
         let at = NonNull::new(buffer.as_mut_ptr()).filter(|at| region.holds(at.as_ptr()))?;
-        Some(Memory { at, bytes, home: Home::Glommio(Rc::new(buffer)) })
+        Some(Memory { at, bytes, home: BufferOrigin::Glommio(Rc::new(buffer)) })
     }
 
     /// What glommio has read. Nobody may write to it.
@@ -129,20 +129,20 @@ impl Memory {
         Memory {
             at: NonNull::from(&*read).cast(),
             bytes: read.len(),
-            home: Home::Read { _bytes: Box::new(read) },
+            home: BufferOrigin::Read { _bytes: Box::new(read) },
         }
     }
 
     /// No more than `len` bytes will be written from it: glommio writes whole buffers.
     pub(crate) fn seal(&mut self, len: usize) {
-        if let Home::Glommio(buffer) = &mut self.home {
+        if let BufferOrigin::Glommio(buffer) = &mut self.home {
             Rc::get_mut(buffer).expect("it is sealed before it is shared").trim_to_size(len);
         }
     }
 
     /// The buffer as glommio knows it, if it is one of its own.
     pub(crate) fn of_glommio(&self) -> Option<Rc<DmaBuffer>> {
-        let Home::Glommio(buffer) = &self.home else { return None };
+        let BufferOrigin::Glommio(buffer) = &self.home else { return None };
         Some(buffer.clone())
     }
 
@@ -152,7 +152,7 @@ impl Memory {
 
     /// The piece of its region that the ring knows and this buffer lies in.
     pub(crate) fn registered_as(&self) -> Option<u16> {
-        let Home::Region(region) = &self.home else { return None };
+        let BufferOrigin::Region(region) = &self.home else { return None };
         let at = self.at.addr().get() - region.start.addr().get();
         let piece = at / PIECE;
         (region.registered.get() && piece == (at + self.bytes - 1) / PIECE).then_some(piece as u16)
@@ -178,10 +178,10 @@ impl DerefMut for Memory {
 impl Drop for Memory {
     fn drop(&mut self) {
         match &self.home {
-            Home::Region(region) => region.blocks.borrow_mut().free(self.at.as_ptr()),
+            BufferOrigin::Region(region) => region.blocks.borrow_mut().free(self.at.as_ptr()),
             // SAFETY: allocated with this layout.
-            Home::Heap => unsafe { dealloc(self.at.as_ptr(), Memory::layout(self.bytes)) },
-            Home::Glommio(_) | Home::Read { .. } => {}
+            BufferOrigin::Heap => unsafe { dealloc(self.at.as_ptr(), Memory::layout(self.bytes)) },
+            BufferOrigin::Glommio(_) | BufferOrigin::Read { .. } => {}
         }
     }
 }

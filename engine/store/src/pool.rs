@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use engine::io::{Credit, Credits, IO_BYTES_MAX};
 
-use crate::guest_region::GuestRegion;
+use crate::glommio_region::GlommioRegion;
 use crate::memory::{Memory, Region};
 use crate::ring::{Ring, RingKind};
 
@@ -36,7 +36,7 @@ pub struct PoolStats {
 #[derive(Debug)]
 enum Source {
     Own(Rc<Region>),
-    Glommio(GuestRegion),
+    Glommio(GlommioRegion),
 }
 
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Pool {
     pub(crate) fn make(size: usize, ring: &Ring) -> std::io::Result<bool> {
         assert!(size.is_multiple_of(IO_BYTES_MAX) && size >= POOL_BYTES_MIN, "pool of {size} bytes");
         let (source, registered) = if ring.kind() == RingKind::Glommio {
-            let region = GuestRegion::here();
+            let region = GlommioRegion::here();
             (Source::Glommio(region), region.registered)
         } else {
             let region = Region::new(size)?;

@@ -11,8 +11,8 @@ use std::rc::Rc;
 use engine::base::Instant;
 use engine::io::{DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName, Open};
 
+use crate::blocking_fs::{self, SmallFileRead};
 use crate::file::disk_error;
-use crate::names::{self, Small};
 
 /// A data directory that nothing is ever written to. It takes no lock, so it may be a running broker's. What would change
 /// it is refused, and a flush has nothing to do. No operation waits: any way of polling a job runs it.
@@ -96,22 +96,23 @@ impl Disk for ReadOnlyDisk {
     }
     async fn list(&self, dir: &FileName) -> DiskResult<Vec<DirEntry>> {
         let mut found =
-            names::list(&self.root, dir).map_err(|error| disk_error(DiskOp::List, dir, &error))?;
+            blocking_fs::list(&self.root, dir).map_err(|error| disk_error(DiskOp::List, dir, &error))?;
         found.retain(|entry| !self.left_out.borrow().contains(&entry.name));
         Ok(found)
     }
     async fn read_small(&self, name: &FileName, max: usize) -> DiskResult<Option<Vec<u8>>> {
-        match names::read_small(&self.path(name), max) {
-            Ok(Small::Bytes(bytes)) => Ok(Some(bytes)),
-            Ok(Small::Missing) => Ok(None),
-            Ok(Small::TooLarge) => {
+        match blocking_fs::read_small(&self.path(name), max) {
+            Ok(SmallFileRead::Bytes(bytes)) => Ok(Some(bytes)),
+            Ok(SmallFileRead::Missing) => Ok(None),
+            Ok(SmallFileRead::TooLarge) => {
                 Err(DiskError { op: DiskOp::Read, file: name.clone(), fault: DiskFault::TooLarge, errno: 0 })
             }
             Err(error) => Err(disk_error(DiskOp::Read, name, &error)),
         }
     }
     async fn space(&self) -> DiskResult<DiskSpace> {
-        names::space(&self.root).map_err(|error| disk_error(DiskOp::List, &FileName::new("data"), &error))
+        blocking_fs::space(&self.root)
+            .map_err(|error| disk_error(DiskOp::List, &FileName::new("data"), &error))
     }
     async fn flush(&self, _: &Self::File) -> DiskResult<()> {
         Ok(())

@@ -23,7 +23,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::memory::region_bytes;
 use crate::pool::{POOL_BYTES_MIN, Pool};
 use crate::ring::{self, Ring, Sleep};
-use crate::watch::with_watch;
+use crate::watchdog::with_watch;
 
 pub use crate::ring::{Readiness, RingKind, spawn};
 pub use async_task::Task;
@@ -143,7 +143,7 @@ pub enum StartError {
 
 /// What is known of an executor once it runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Started {
+pub struct ExecutorInfo {
     /// Its pool in bytes.
     pub pool_bytes: usize,
     /// Whether the pool is registered with the ring. It needs its size of lockable memory; without it transfers map their pages each time (a 4 KiB read 116 instead of 82 us).
@@ -157,13 +157,13 @@ pub struct Started {
 pub struct Executor<T> {
     /// `None` only when the executor did not start, and then nobody has this handle.
     thread: JoinHandle<Option<T>>,
-    started: Started,
+    started: ExecutorInfo,
 }
 
 impl<T> Executor<T> {
     /// What was found at its start.
     #[must_use]
-    pub fn started(&self) -> Started {
+    pub fn started(&self) -> ExecutorInfo {
         self.started
     }
 
@@ -227,7 +227,7 @@ where
                     return None;
                 }
             };
-            let _ = report.send(Ok(Started { pool_bytes, registered, ring: ring.kind() }));
+            let _ = report.send(Ok(ExecutorInfo { pool_bytes, registered, ring: ring.kind() }));
             let value = executor.run(ring::host(async move { with_watch(main()).await }));
             Pool::abandon();
             ring.end(DISK_WAIT);

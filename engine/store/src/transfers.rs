@@ -15,47 +15,47 @@ use io_uring::types::{Fd, FsyncFlags};
 use io_uring::{opcode, squeue};
 use rustix::fs::{Mode, OFlags};
 
+use crate::blocking_fs;
 use crate::chunk::{Buf, Chunk};
 use crate::file::File;
 use crate::memory::Memory;
-use crate::names;
-use crate::ring::{Ring, RingKind, UnderWay, blocking, unattended};
+use crate::ring::{InFlightGuard, Ring, RingKind, blocking, unattended};
 
 /// A file for direct transfers.
 #[derive(Debug)]
-pub(crate) enum Direct {
+pub(crate) enum DirectFile {
     /// On the core's own ring.
     Own(OwnedFd, Rc<Ring>),
     /// On glommio's.
     Glommio(Rc<DmaFile>),
 }
 
-impl Direct {
-    pub(crate) async fn new(file: OwnedFd) -> io::Result<Direct> {
+impl DirectFile {
+    pub(crate) async fn new(file: OwnedFd) -> io::Result<DirectFile> {
         let ring = Ring::here();
         if ring.kind() != RingKind::Glommio {
-            return Ok(Direct::Own(file, ring));
+            return Ok(DirectFile::Own(file, ring));
         }
         let open = async move {
             // By descriptor: glommio looks at the path once more, and takes a file that was removed meanwhile for a bug.
             let path = format!("/proc/self/fd/{}", file.as_raw_fd());
             OpenOptions::new().read(true).write(true).dma_open(path).await
         };
-        Ok(Direct::Glommio(Rc::new(by_glommio(open).await?)))
+        Ok(DirectFile::Glommio(Rc::new(by_glommio(open).await?)))
     }
 
     pub(crate) fn fd(&self) -> BorrowedFd<'_> {
         match self {
-            Direct::Own(file, _) => file.as_fd(),
+            DirectFile::Own(file, _) => file.as_fd(),
             // SAFETY: it is open for as long as `self` lives.
-            Direct::Glommio(file) => unsafe { BorrowedFd::borrow_raw(file.as_raw_fd()) },
+            DirectFile::Glommio(file) => unsafe { BorrowedFd::borrow_raw(file.as_raw_fd()) },
         }
     }
 
     pub(crate) fn close(self) {
         match self {
-            Direct::Own(file, ring) => ring.close(file),
-            Direct::Glommio(file) => drop(file),
+            DirectFile::Own(file, ring) => ring.close(file),
+            DirectFile::Glommio(file) => drop(file),
         }
     }
 }
@@ -72,10 +72,10 @@ pub(crate) async fn prime(dir: impl AsRef<Path> + Send + 'static) -> io::Result<
             OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC,
             Mode::RUSR | Mode::WUSR,
         )?;
-        names::write_durably(&file, 0, &[1; BLOCK])?;
+        blocking_fs::write_durably(&file, 0, &[1; BLOCK])?;
         Ok(file)
     };
-    Direct::new(blocking(write).await?).await.map(drop)
+    DirectFile::new(blocking(write).await?).await.map(drop)
 }
 
 /// Has glommio do something. Boxed, or every transfer on a ring of our own would carry the room for it.
@@ -101,7 +101,8 @@ impl File {
         held: H,
     ) -> io::Result<(usize, H)> {
         // SAFETY: the caller's promise; the file stays open with what is held.
-        let (result, (held, ..)) = unsafe { ring.run(entry, (held, self.clone(), UnderWay::begin())) }.await;
+        let (result, (held, ..)) =
+            unsafe { ring.run(entry, (held, self.clone(), InFlightGuard::begin())) }.await;
         let value = usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result))?;
         Ok((value, held))
     }
@@ -109,7 +110,7 @@ impl File {
     /// How many bytes were written.
     pub(crate) async fn write_at(&self, at: u64, chunk: Chunk) -> io::Result<usize> {
         match self.inner.direct() {
-            Direct::Own(file, ring) => {
+            DirectFile::Own(file, ring) => {
                 let (data, len, target) = (chunk.as_ptr(), chunk.len() as u32, Fd(file.as_raw_fd()));
                 let entry = match chunk.memory().registered_as() {
                     Some(piece) => opcode::WriteFixed::new(target, data, len, piece).offset(at).build(),
@@ -118,7 +119,7 @@ impl File {
                 // SAFETY: the entry points into the chunk, whose memory does not move and which nobody writes to.
                 Ok(unsafe { self.run(ring, entry, chunk) }.await?.0)
             }
-            Direct::Glommio(file) => {
+            DirectFile::Glommio(file) => {
                 let file = file.clone();
                 by_glommio(async move {
                     // What was read, or lies on the heap, is copied.
@@ -137,7 +138,7 @@ impl File {
     /// Up to `len` bytes, which `buf` has room for.
     pub(crate) async fn read_at(&self, at: u64, len: usize, mut buf: Buf) -> io::Result<Chunk> {
         match self.inner.direct() {
-            Direct::Own(file, ring) => {
+            DirectFile::Own(file, ring) => {
                 let (into, target) = (buf.as_mut_ptr(), Fd(file.as_raw_fd()));
                 let entry = match buf.memory.registered_as() {
                     Some(piece) => opcode::ReadFixed::new(target, into, len as u32, piece).offset(at).build(),
@@ -147,7 +148,7 @@ impl File {
                 let (read, buf) = unsafe { self.run(ring, entry, buf) }.await?;
                 Ok(Chunk::sealed(buf, read))
             }
-            Direct::Glommio(file) => {
+            DirectFile::Glommio(file) => {
                 let file = file.clone();
                 // glommio takes a buffer itself: this one's place and credit are for that.
                 let Buf { memory, _credit } = buf;
@@ -165,12 +166,12 @@ impl File {
     /// `fdatasync`.
     pub(crate) async fn flush(&self) -> io::Result<()> {
         match self.inner.direct() {
-            Direct::Own(file, ring) => {
+            DirectFile::Own(file, ring) => {
                 let flush = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC).build();
                 // SAFETY: it points to nothing.
                 unsafe { self.run(ring, flush, ()) }.await.map(drop)
             }
-            Direct::Glommio(file) => {
+            DirectFile::Glommio(file) => {
                 let file = file.clone();
                 by_glommio(async move { file.fdatasync().await }).await
             }
@@ -180,12 +181,12 @@ impl File {
     /// Gives it blocks up to a length.
     pub(crate) async fn allocate(&self, len: u64) -> io::Result<()> {
         match self.inner.direct() {
-            Direct::Own(file, ring) => {
+            DirectFile::Own(file, ring) => {
                 let allocate = opcode::Fallocate::new(Fd(file.as_raw_fd()), len).build();
                 // SAFETY: it points to nothing.
                 unsafe { self.run(ring, allocate, ()) }.await.map(drop)
             }
-            Direct::Glommio(file) => {
+            DirectFile::Glommio(file) => {
                 let file = file.clone();
                 by_glommio(async move { file.pre_allocate(len, false).await }).await
             }

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use common::on_executor;
 use engine::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
-use store::{DiskSettings, FaultPoints, RingDisk, Skip};
+use store::{DiskSettings, FaultPoints, RingDisk, SkippedSync};
 
 const IMAGE_BYTES: u64 = 128 << 20;
 const FILL: u8 = 0x77;
@@ -28,13 +28,13 @@ const MANY: usize = 40;
 const FILE_BLOCKS: usize = 8;
 
 /// What is promised, and the flush without which it is not.
-const CASES: [(&str, Skip); 6] = [
-    ("flush", Skip::Flush),
-    ("flush-with", Skip::Flush),
-    ("flush-few", Skip::Flush),
-    ("flush-many", Skip::SyncFs),
-    ("rename", Skip::SyncDir),
-    ("make-dir", Skip::SyncDir),
+const CASES: [(&str, SkippedSync); 6] = [
+    ("flush", SkippedSync::Flush),
+    ("flush-with", SkippedSync::Flush),
+    ("flush-few", SkippedSync::Flush),
+    ("flush-many", SkippedSync::SyncFs),
+    ("rename", SkippedSync::SyncDir),
+    ("make-dir", SkippedSync::SyncDir),
 ];
 
 fn main() {

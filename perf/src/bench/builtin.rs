@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use crate::places;
+use crate::default_dirs;
 
 macro_rules! files {
     ($($path:literal)*) => { &[$(($path, include_str!(concat!("../../", $path)))),*] };
@@ -81,7 +81,7 @@ pub(crate) fn lab(named: Option<&PathBuf>) -> anyhow::Result<PathBuf> {
     if checkout.join("versus.toml").is_file() {
         return Ok(checkout);
     }
-    let dir = places::user().join("lab");
+    let dir = default_dirs::user().join("lab");
     for (path, text) in FILES {
         let file = dir.join(path);
         let parent = file.parent().unwrap_or(&dir);

@@ -30,7 +30,7 @@ pub(super) const TICKS_PER_S: f64 = 100.0;
 
 /// A running broker process.
 #[derive(Debug)]
-pub struct Broker {
+pub struct BrokerProcess {
     child: Child,
     /// By us: then it need not end well.
     killed: bool,
@@ -45,37 +45,37 @@ pub struct Broker {
 
 /// What the kernel knows of a process, or of several together.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub struct Usage {
+pub struct ResourceUsage {
     /// User and system time since it began, seconds.
     pub cpu_seconds: f64,
     /// Resident memory now, bytes. The kernel's own peak is that of all loads since the process began.
     pub rss_bytes: u64,
 }
 
-impl Usage {
+impl ResourceUsage {
     /// What process `pid` used so far; zero if there is none.
     #[must_use]
-    pub fn of(pid: u32) -> Usage {
+    pub fn of(pid: u32) -> ResourceUsage {
         let read = |file| std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
         usage(&read("stat"), &read("status"))
     }
 }
 
-impl std::iter::Sum for Usage {
-    fn sum<I: Iterator<Item = Usage>>(all: I) -> Usage {
-        all.fold(Usage::default(), |sum, usage| Usage {
+impl std::iter::Sum for ResourceUsage {
+    fn sum<I: Iterator<Item = ResourceUsage>>(all: I) -> ResourceUsage {
+        all.fold(ResourceUsage::default(), |sum, usage| ResourceUsage {
             cpu_seconds: sum.cpu_seconds + usage.cpu_seconds,
             rss_bytes: sum.rss_bytes + usage.rss_bytes,
         })
     }
 }
 
-impl Broker {
+impl BrokerProcess {
     /// Starts `ringlog serve` on a free port and waits for its `ready` line. All that it prints goes
     /// to `log`.
-    pub fn start(data: &Path, cores: &str, sets: &[String], log: &Path) -> anyhow::Result<Broker> {
+    pub fn start(data: &Path, cores: &str, sets: &[String], log: &Path) -> anyhow::Result<BrokerProcess> {
         let exe = std::env::current_exe().context("cannot locate the ringlog executable")?;
-        Broker::start_other(&exe, data, cores, sets, log)
+        BrokerProcess::start_other(&exe, data, cores, sets, log)
     }
 
     /// The same with another binary of ringlog.
@@ -85,8 +85,8 @@ impl Broker {
         cores: &str,
         sets: &[String],
         log: &Path,
-    ) -> anyhow::Result<Broker> {
-        Ok(all_ready(vec![Broker::launch(exe, data, cores, sets, None, log)?])?.remove(0))
+    ) -> anyhow::Result<BrokerProcess> {
+        Ok(all_ready(vec![BrokerProcess::launch(exe, data, cores, sets, None, log)?])?.remove(0))
     }
 
     /// Starts it without waiting: brokers of one cluster are ready together.
@@ -97,7 +97,7 @@ impl Broker {
         sets: &[String],
         certificate: Option<&Certificate>,
         log: &Path,
-    ) -> anyhow::Result<Starting> {
+    ) -> anyhow::Result<StartingBroker> {
         let begun = Instant::now();
         let log_file = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
         let mut command = Command::new(exe);
@@ -125,7 +125,7 @@ impl Broker {
         let stdout = child.stdout.take().context("cannot capture the broker's output")?;
         let (tell, found) = mpsc::channel();
         std::thread::spawn(move || forward(BufReader::new(stdout), log_file, &tell));
-        let broker = Broker {
+        let broker = BrokerProcess {
             child,
             killed: false,
             address: String::new(),
@@ -133,7 +133,7 @@ impl Broker {
             ready: Duration::ZERO,
             log: log.to_path_buf(),
         };
-        Ok(Starting { broker, begun, found })
+        Ok(StartingBroker { broker, begun, found })
     }
 
     /// All that it printed so far.
@@ -191,16 +191,16 @@ impl Broker {
 
 /// A broker that was started and may not be ready yet.
 #[derive(Debug)]
-pub(super) struct Starting {
-    broker: Broker,
+pub(super) struct StartingBroker {
+    broker: BrokerProcess,
     begun: Instant,
-    found: mpsc::Receiver<Ready>,
+    found: mpsc::Receiver<ReadyLine>,
 }
 
 /// What a `ready` line says: where clients get in, where the admin endpoint is, and when it was said.
-type Ready = (String, Option<String>, Instant);
+type ReadyLine = (String, Option<String>, Instant);
 
-impl Starting {
+impl StartingBroker {
     /// Whether it said by now that it is ready.
     fn is_ready(&mut self, deadline: Instant) -> anyhow::Result<bool> {
         let broker = &mut self.broker;
@@ -216,7 +216,7 @@ impl Starting {
             Err(_) => {
                 let _ = broker.child.kill();
                 let status = broker.child.wait()?;
-                bail!(NotReady { code: status.code(), said: last_words(&broker.said()).to_string() })
+                bail!(BrokerStartError { code: status.code(), said: last_words(&broker.said()).to_string() })
             }
         }
     }
@@ -225,8 +225,8 @@ impl Starting {
 /// Waits until all of them are ready.
 ///
 /// # Errors
-/// [`NotReady`] of the first that ended, for which the others may wait.
-pub(super) fn all_ready(mut starting: Vec<Starting>) -> anyhow::Result<Vec<Broker>> {
+/// [`BrokerStartError`] of the first that ended, for which the others may wait.
+pub(super) fn all_ready(mut starting: Vec<StartingBroker>) -> anyhow::Result<Vec<BrokerProcess>> {
     let deadline = Instant::now() + READY_TIMEOUT;
     loop {
         let mut all = true;
@@ -240,7 +240,7 @@ pub(super) fn all_ready(mut starting: Vec<Starting>) -> anyhow::Result<Vec<Broke
     }
 }
 
-impl Drop for Broker {
+impl Drop for BrokerProcess {
     fn drop(&mut self) {
         if let Ok(None) = self.child.try_wait() {
             let _ = self.child.kill();
@@ -264,14 +264,14 @@ pub fn version_of(exe: &Path) -> anyhow::Result<String> {
 /// A broker that ended, or said nothing, instead of being ready.
 #[derive(Debug, thiserror::Error)]
 #[error("the broker did not start: {said}")]
-pub struct NotReady {
+pub struct BrokerStartError {
     /// Its exit code, if it ended by itself.
     pub code: Option<i32>,
     /// The last line that it printed.
     pub said: String,
 }
 
-fn forward(from: impl BufRead, mut log: File, tell: &mpsc::Sender<Ready>) {
+fn forward(from: impl BufRead, mut log: File, tell: &mpsc::Sender<ReadyLine>) {
     for line in from.lines().map_while(Result::ok) {
         if let Some(rest) = line.strip_prefix("ready BROKERS=") {
             let mut words = rest.split_ascii_whitespace();
@@ -284,7 +284,7 @@ fn forward(from: impl BufRead, mut log: File, tell: &mpsc::Sender<Ready>) {
 }
 
 /// Reads `/proc/PID/stat` and `/proc/PID/status`; zero where they say nothing.
-fn usage(stat: &str, status: &str) -> Usage {
+fn usage(stat: &str, status: &str) -> ResourceUsage {
     // The name may hold spaces and brackets; the fields start after the last bracket, with number 3.
     let fields = stat.rsplit_once(')').map(|(_, rest)| rest.split_ascii_whitespace()).into_iter().flatten();
     let ticks: f64 = fields.skip(11).take(2).filter_map(|t| t.parse::<f64>().ok()).sum();
@@ -293,7 +293,7 @@ fn usage(stat: &str, status: &str) -> Usage {
         .find_map(|line| line.strip_prefix("VmRSS:"))
         .and_then(|rest| rest.split_ascii_whitespace().next()?.parse::<u64>().ok())
         .unwrap_or(0);
-    Usage { cpu_seconds: ticks / TICKS_PER_S, rss_bytes: resident_kib.saturating_mul(1024) }
+    ResourceUsage { cpu_seconds: ticks / TICKS_PER_S, rss_bytes: resident_kib.saturating_mul(1024) }
 }
 
 #[cfg(test)]
@@ -304,7 +304,7 @@ mod tests {
     fn the_kernels_account_of_a_process_is_read() {
         let stat = "41 (ring) log) S 1 41 41 0 -1 4194560 900 0 0 0 250 150 0 0 20 0 3 0 77 1 2";
         let got = usage(stat, "Name:\tringlog\nVmHWM:\t   4096 kB\nVmRSS:\t 2048 kB\n");
-        assert_eq!(got, Usage { cpu_seconds: 4.0, rss_bytes: 2 << 20 });
-        assert_eq!(usage("", ""), Usage::default());
+        assert_eq!(got, ResourceUsage { cpu_seconds: 4.0, rss_bytes: 2 << 20 });
+        assert_eq!(usage("", ""), ResourceUsage::default());
     }
 }

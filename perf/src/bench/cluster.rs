@@ -7,14 +7,14 @@ use std::time::Duration;
 use anyhow::Context;
 
 use super::BenchArgs;
-use super::settle::Settled;
+use super::resolve::ResolvedLoad;
 use super::target::Target;
-use crate::exit::{Usage, sentence};
+use crate::exit::{UsageError, sentence};
 use crate::load::client::Client;
 use crate::load::plan::Plan;
 use crate::load::setup::view_topic;
 use crate::load::{Phase, Progress};
-use crate::report::cluster::{Cluster, Killed};
+use crate::report::cluster::{Cluster, KilledBroker};
 use crate::report::data::BrokerFacts;
 
 /// Settings of a broker that `--nodes` chooses.
@@ -24,11 +24,11 @@ const OURS: [&str; 3] = ["node.id", "interbroker.listen", "controller.quorum.vot
 ///
 /// # Errors
 /// What does not, with the way out.
-pub(super) fn check(settled: &Settled, args: &BenchArgs) -> Result<(), Usage> {
-    let Settled { plan, nodes, kill_one, .. } = settled;
+pub(super) fn check(settled: &ResolvedLoad, args: &BenchArgs) -> Result<(), UsageError> {
+    let ResolvedLoad { plan, nodes, kill_one, .. } = settled;
     let (nodes, replicas) = (*nodes, plan.replication);
     let ours = |set: &String| OURS.iter().any(|name| set.split('=').next() == Some(name));
-    let refuse = |why: &str| Err(Usage::new(why));
+    let refuse = |why: &str| Err(UsageError::new(why));
     match () {
         () if ![1, 3, 5].contains(&nodes) => refuse(
             "--nodes must be 1, 3 or 5: the metadata quorum needs a majority, so an even number adds no \
@@ -101,7 +101,7 @@ pub(super) fn cpus(nodes: usize, usable: &[usize], generator: Option<usize>) -> 
 }
 
 /// What a report says of several brokers; `None` of one.
-pub(super) fn facts(settled: &Settled, broker: &BrokerFacts, cpus_of_all: u32) -> Option<Cluster> {
+pub(super) fn facts(settled: &ResolvedLoad, broker: &BrokerFacts, cpus_of_all: u32) -> Option<Cluster> {
     let generator = settled.plan.core.and_then(|cpu| u32::try_from(cpu).ok());
     let pinned: BTreeSet<u32> = broker.cores.iter().copied().chain(generator).collect();
     // Without a CPU of its own the generator may be on any.
@@ -116,7 +116,7 @@ pub(super) fn facts(settled: &Settled, broker: &BrokerFacts, cpus_of_all: u32) -
 pub(super) struct Killer<'a> {
     pub(super) plan: &'a Plan,
     /// Whether it tried, and whom it killed.
-    pub(super) done: Option<Option<Killed>>,
+    pub(super) done: Option<Option<KilledBroker>>,
 }
 
 impl Killer<'_> {
@@ -131,13 +131,13 @@ impl Killer<'_> {
         }
     }
 
-    fn kill(&self, target: &mut Target, elapsed: Duration) -> anyhow::Result<Killed> {
+    fn kill(&self, target: &mut Target, elapsed: Duration) -> anyhow::Result<KilledBroker> {
         let mut client = Client::connect_any(&self.plan.brokers, &self.plan.access)?;
         let view =
             view_topic(&mut client, &self.plan.topic)?.context("a partition is already without a leader")?;
         let (node, led) = leads_most(&view.leaders).context("the topic has no partitions")?;
         target.kill(node)?;
-        Ok(Killed { node, led, after_s: elapsed.as_secs_f64() })
+        Ok(KilledBroker { node, led, after_s: elapsed.as_secs_f64() })
     }
 }
 
@@ -150,7 +150,7 @@ fn leads_most(leaders: &[i32]) -> Option<(i32, u32)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::settle::settle;
+    use super::super::resolve::settle;
     use super::super::workload::parse;
     use super::*;
 

@@ -27,7 +27,7 @@ const MEMORY_FILE_SYSTEMS: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// Why a run does not start. One sentence with the way out.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum DiskCheckError {
     /// Not enough room.
     #[error(
         "the run may write {:.1} GiB, but {} has {:.1} GiB free and {} must remain free; shorten it with \
@@ -117,9 +117,9 @@ fn retained_bytes(plan: &Plan, sets: &[String]) -> u64 {
 }
 
 /// Whether `needed` bytes fit beside the margin.
-pub fn fits(dir: &Path, needed: u64, free: u64) -> Result<(), Refusal> {
+pub fn fits(dir: &Path, needed: u64, free: u64) -> Result<(), DiskCheckError> {
     if needed > free.saturating_sub(MARGIN_BYTES) {
-        return Err(Refusal::TooLittleRoom { dir: dir.to_path_buf(), needed, free });
+        return Err(DiskCheckError::TooLittleRoom { dir: dir.to_path_buf(), needed, free });
     }
     Ok(())
 }
@@ -127,7 +127,7 @@ pub fn fits(dir: &Path, needed: u64, free: u64) -> Result<(), Refusal> {
 /// Checks the file system below `dir`, which exists.
 pub fn check(dir: &Path, needed: u64) -> anyhow::Result<()> {
     if MEMORY_FILE_SYSTEMS.contains(&(statfs(dir)?.f_type as u64)) {
-        return Err(Refusal::InMemory { dir: dir.to_path_buf() }.into());
+        return Err(DiskCheckError::InMemory { dir: dir.to_path_buf() }.into());
     }
     let stat = statvfs(dir)?;
     fits(dir, needed, stat.f_bavail.saturating_mul(stat.f_frsize))?;
@@ -163,7 +163,7 @@ mod tests {
         let plan = |more: &str| {
             let text = format!("mode = 'produce'\nrate = 100000\nduration = '600s'\npartitions = 4\n{more}");
             let knobs = crate::bench::workload::parse(&text).expect("a workload");
-            crate::bench::settle::settle(&Default::default(), &knobs, String::new()).plan
+            crate::bench::resolve::settle(&Default::default(), &knobs, String::new()).plan
         };
         let free = disk_bytes(&plan(""), &[]);
         assert!(free > 60 << 30, "600 s at 100 MB/s: {free}");

@@ -6,10 +6,10 @@ use anyhow::Context;
 
 use super::disk;
 use super::quantity::Bytes;
+use crate::default_dirs;
 use crate::exit;
-use crate::floors::{self, Budget, Cores, Session};
+use crate::floors::{self, Budget, Cores, FloorSession};
 use crate::load::cpus::usable_cpus;
-use crate::places;
 use crate::report::data::{Floors, FloorsSource};
 use crate::report::{machine, terminal, units};
 
@@ -17,7 +17,7 @@ use crate::report::{machine, terminal, units};
 #[derive(clap::Args, Clone, Debug)]
 pub struct FloorsArgs {
     /// Directory for temporary files, on the disk that the broker would use [default: same as `ringlog bench`]
-    #[arg(long, value_name = "DIR", default_value_os_t = places::data(), hide_default_value = true)]
+    #[arg(long, value_name = "DIR", default_value_os_t = default_dirs::data(), hide_default_value = true)]
     pub data: PathBuf,
     /// Print the floors as JSON instead of the table
     #[arg(long)]
@@ -48,7 +48,7 @@ pub struct FloorsArgs {
 /// No room, no direct I/O, or whatever the system says.
 pub fn run(args: &FloorsArgs) -> anyhow::Result<u8> {
     if !(args.rate.is_finite() && args.rate > 0.0) {
-        return Err(exit::Usage::new("--rate must be a positive number of records per second").into());
+        return Err(exit::UsageError::new("--rate must be a positive number of records per second").into());
     }
     let usable = usable_cpus();
     let cores = Cores {
@@ -78,13 +78,13 @@ pub fn run(args: &FloorsArgs) -> anyhow::Result<u8> {
 /// Checks the disk, then prepares a session below `data`.
 fn measure_into(
     data: &std::path::Path,
-    specs: Vec<floors::Spec>,
+    specs: Vec<floors::FloorSpec>,
     cores: Cores,
     budget: Budget,
-) -> anyhow::Result<Session> {
+) -> anyhow::Result<FloorSession> {
     std::fs::create_dir_all(data).with_context(|| format!("cannot create {}", data.display()))?;
     disk::check(data, floors::disk_bytes(&specs, budget, 1))?;
-    Session::prepare(data, specs, cores, budget)
+    FloorSession::prepare(data, specs, cores, budget)
         .with_context(|| format!("cannot prepare direct I/O in {}", data.display()))
 }
 

@@ -3,20 +3,20 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::quantity::Span;
+use super::quantity::DurationArg;
 use crate::report::curve::CurveLimit;
-use crate::report::quantile::{LADDER, Rung};
+use crate::report::quantile::{LADDER, PercentileSpec};
 
 /// The most that a percentile of the response time may be.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Limit {
+pub struct LatencyLimit {
     /// The percentile.
-    pub rung: Rung,
+    pub rung: PercentileSpec,
     /// Microseconds.
     pub us: f64,
 }
 
-impl Limit {
+impl LatencyLimit {
     /// The same as `curve.json` has it.
     #[must_use]
     pub fn facts(self) -> CurveLimit {
@@ -25,22 +25,22 @@ impl Limit {
     }
 }
 
-impl FromStr for Limit {
+impl FromStr for LatencyLimit {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Limit, String> {
+    fn from_str(text: &str) -> Result<LatencyLimit, String> {
         let wrong = || format!("{text:?} is not a limit; write p99.9=5ms");
         let (label, time) = text.split_once('=').ok_or_else(wrong)?;
         let rung = LADDER.into_iter().find(|rung| rung.label == label.trim()).ok_or_else(|| {
             let labels = LADDER.map(|rung| rung.label).join(", ");
             format!("{label:?} is not a supported percentile; use one of {labels}")
         })?;
-        let us = time.trim_start_matches('<').parse::<Span>()?.0.as_secs_f64() * 1e6;
-        if us > 0.0 { Ok(Limit { rung, us }) } else { Err(wrong()) }
+        let us = time.trim_start_matches('<').parse::<DurationArg>()?.0.as_secs_f64() * 1e6;
+        if us > 0.0 { Ok(LatencyLimit { rung, us }) } else { Err(wrong()) }
     }
 }
 
-impl fmt::Display for Limit {
+impl fmt::Display for LatencyLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ≤ {} ms", self.rung.label, self.us / 1e3)
     }
@@ -52,12 +52,12 @@ mod tests {
 
     #[test]
     fn a_limit_is_a_percentile_of_the_report_and_a_time() {
-        let limit: Limit = "p99.9=5ms".parse().expect("a limit");
+        let limit: LatencyLimit = "p99.9=5ms".parse().expect("a limit");
         assert_eq!((limit.rung.one_in, limit.us), (1_000, 5_000.0));
         assert_eq!(limit.facts().percentile, "p999");
         assert_eq!(limit.to_string(), "p99.9 ≤ 5 ms");
         for bad in ["p99.9", "p98=5ms", "p99=0ms", "p99=soon"] {
-            assert!(bad.parse::<Limit>().is_err(), "{bad}");
+            assert!(bad.parse::<LatencyLimit>().is_err(), "{bad}");
         }
     }
 }

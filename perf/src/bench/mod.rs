@@ -39,17 +39,17 @@
 //! - An interrupted run still writes a report, marked as partial.
 //! - A local broker's data is deleted afterwards, even on failure, unless `--keep-data` is given.
 
-mod around;
+mod broker_events;
 pub(crate) mod builtin;
 pub mod child;
 mod cluster;
-mod device;
+mod cpu_stats;
+mod describe;
 pub mod disk;
+mod disk_stats;
 pub mod floors;
-mod host;
-pub mod knobs;
 pub mod limit;
-mod marks;
+pub mod load_options;
 pub mod noise;
 pub mod omb;
 mod outcome;
@@ -58,18 +58,18 @@ mod profile;
 mod properties;
 pub mod quantity;
 mod replication;
+pub mod resolve;
 mod run;
+mod run_floors;
 pub mod self_check;
 mod series;
 mod session;
-pub mod settle;
 mod side;
 pub mod slo;
 mod stages;
 pub mod sweep;
 mod target;
 mod watch;
-mod words;
 pub mod workload;
 
 use std::ffi::OsString;
@@ -77,13 +77,13 @@ use std::path::PathBuf;
 
 use clap::{Args, FromArgMatches};
 
-use crate::places;
+use crate::default_dirs;
 use crate::security::SecurityArgs;
 use crate::versus::{self, VersusArgs};
 
-pub(crate) use around::generator_ceiling;
 pub use run::run;
-pub use side::Settings;
+pub(crate) use run_floors::generator_ceiling;
+pub use side::BrokerSettingChecks;
 
 /// Arguments of `ringlog bench`.
 #[derive(clap::Args, Clone, Debug, Default)]
@@ -91,7 +91,7 @@ pub use side::Settings;
 pub struct Bench {
     /// The subcommand. Without one, a single benchmark runs.
     #[command(subcommand)]
-    pub question: Option<Question>,
+    pub question: Option<BenchCommand>,
     /// Options for a single benchmark.
     #[command(flatten)]
     pub args: BenchArgs,
@@ -99,7 +99,7 @@ pub struct Bench {
 
 /// Subcommands of `ringlog bench`.
 #[derive(clap::Subcommand, Clone, Debug)]
-pub enum Question {
+pub enum BenchCommand {
     /// Measure the load generator's own limit against an in-memory null broker
     Null(Box<BenchArgs>),
     /// Find the highest rate that meets a latency limit
@@ -139,19 +139,19 @@ impl Bench {
 ///
 /// # Errors
 /// Whatever kept it from starting, or its report from being written.
-pub fn answer(bench: &Bench, known: Settings) -> anyhow::Result<u8> {
+pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
     match &bench.question {
         None if workload::asks_for_search(&bench.args)? => sweep::search_for(&bench.args),
         None => run(&bench.args),
-        Some(Question::Search(args)) => sweep::search(args),
-        Some(Question::Curve(args)) => sweep::curve(args),
-        Some(Question::Noise(args)) => noise::run(args),
-        Some(Question::Compare(args)) => pairs::run(args, known),
-        Some(Question::Workloads(args)) => workload::print(args).map(|()| 0),
-        Some(Question::Floors(args)) => floors::run(args),
-        Some(Question::Versus(args)) => versus::run(args),
-        Some(Question::SelfCheck(args)) => self_check::run(args),
-        Some(Question::Null(args)) => run(&BenchArgs { null: true, ..(**args).clone() }),
+        Some(BenchCommand::Search(args)) => sweep::search(args),
+        Some(BenchCommand::Curve(args)) => sweep::curve(args),
+        Some(BenchCommand::Noise(args)) => noise::run(args),
+        Some(BenchCommand::Compare(args)) => pairs::run(args, known),
+        Some(BenchCommand::Workloads(args)) => workload::print(args).map(|()| 0),
+        Some(BenchCommand::Floors(args)) => floors::run(args),
+        Some(BenchCommand::Versus(args)) => versus::run(args),
+        Some(BenchCommand::SelfCheck(args)) => self_check::run(args),
+        Some(BenchCommand::Null(args)) => run(&BenchArgs { null: true, ..(**args).clone() }),
     }
 }
 
@@ -160,7 +160,7 @@ pub fn answer(bench: &Bench, known: Settings) -> anyhow::Result<u8> {
 pub struct BenchArgs {
     /// Load options.
     #[command(flatten)]
-    pub knobs: knobs::Knobs,
+    pub knobs: load_options::LoadOptions,
     /// Built-in workload (see `ringlog bench workloads`), TOML file with this command's flags as keys, or OpenMessaging
     /// Benchmark YAML file
     #[arg(long, value_name = "NAME|FILE")]
@@ -204,7 +204,7 @@ pub struct BenchArgs {
     pub json: bool,
     /// Directory for the local broker's temporary data; must be on a real disk [default: ~/.local/share/ringlog/data,
     /// or perf/data in a checkout]
-    #[arg(long, value_name = "DIR", default_value_os_t = places::data(), hide_default_value = true, help_heading = "Local broker")]
+    #[arg(long, value_name = "DIR", default_value_os_t = default_dirs::data(), hide_default_value = true, help_heading = "Local broker")]
     pub data: PathBuf,
     /// Keep the local broker's data after the run
     #[arg(long, help_heading = "Local broker")]

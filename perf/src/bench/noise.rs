@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use anyhow::{Context, bail};
 
 use super::BenchArgs;
-use super::quantity::Span;
+use super::quantity::DurationArg;
 use super::series::Series;
-use super::session::Session;
+use super::session::BenchSession;
 use crate::compare::noise::counts;
 use crate::compare::{self, runs};
+use crate::default_dirs;
 use crate::exit;
-use crate::places;
-use crate::report::json::Document;
+use crate::report::json::RunReport;
 use crate::report::{terminal, validity};
 
 /// Runs that do not count before it is asked whether there is any use in going on.
@@ -33,7 +33,7 @@ pub struct NoiseArgs {
     pub disturbed: bool,
     /// Longest wait between runs for the disk to become idle
     #[arg(long, value_name = "TIME", default_value = "30s", help_heading = "Noise")]
-    pub quiet_max: Span,
+    pub quiet_max: DurationArg,
     /// Directory for saved noise floors [default: ~/.local/share/ringlog/noise]
     #[arg(long, value_name = "DIR", help_heading = "Noise")]
     pub store: Option<PathBuf>,
@@ -46,9 +46,11 @@ pub struct NoiseArgs {
 /// Whatever kept a load from starting, or a floor from being kept.
 pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
     if args.bench.floors.is_some() {
-        bail!(exit::Usage::new("--floors applies to a single run and cannot be used with `bench noise`"));
+        bail!(exit::UsageError::new(
+            "--floors applies to a single run and cannot be used with `bench noise`"
+        ));
     }
-    let mut session = Session::open(&args.bench)?;
+    let mut session = BenchSession::open(&args.bench)?;
     let mut series = Series::start(&args.bench.data, args.quiet_max)?;
     let (mut counted, mut missed) = (0, 0);
     while counted < args.runs as usize {
@@ -69,7 +71,7 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
         }
     }
     let stopped = session.stop();
-    let store = args.store.clone().unwrap_or_else(places::noise);
+    let store = args.store.clone().unwrap_or_else(default_dirs::noise);
     print!("{}", compare::keep_noise(&runs::read(session.out())?, &store, args.disturbed)?);
     println!("runs    {}", session.out().display());
     stopped.context("cleanup failed after the last run")?;
@@ -77,7 +79,7 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
 }
 
 /// Why there is no floor, and what to do.
-fn given_up(last: &Document, missed: usize, runs: usize) -> String {
+fn given_up(last: &RunReport, missed: usize, runs: usize) -> String {
     let reason = last.validity.reasons.first().map_or("no reason given", String::as_str);
     let mut next = validity::rest(last).map(|rest| rest.next).unwrap_or_default();
     if validity::is_only_taken(last) {

@@ -10,9 +10,9 @@ use anyhow::{Context, bail};
 use engine::record::Codec;
 use serde::Deserialize;
 
-use super::knobs::Knobs;
+use super::load_options::LoadOptions;
 use super::properties;
-use super::quantity::{Bytes, CodecWord, Share, SizeRange, Span};
+use super::quantity::{Bytes, CodecArg, DurationArg, Fraction, SizeRange};
 use super::workload::nearest;
 use crate::load::plan::{KeySpread, Mode, StartAt};
 use crate::text;
@@ -30,7 +30,7 @@ const UNTHROTTLED: f64 = 10_000_000.0;
 #[derive(Clone, Debug, Default)]
 pub struct Omb {
     /// The load.
-    pub knobs: Knobs,
+    pub knobs: LoadOptions,
     /// `producerRate: 0`: the highest sustainable rate is to be found.
     pub search: bool,
     /// What was read otherwise than written, a sentence each.
@@ -180,12 +180,12 @@ impl Omb {
         if w.producers_per_topic == 0 || w.topics == 0 || w.partitions_per_topic == 0 {
             bail!("a workload needs at least one topic, partition and producer");
         }
-        let minutes = |n: u64| Some(Span(Duration::from_secs(n.saturating_mul(60))));
+        let minutes = |n: u64| Some(DurationArg(Duration::from_secs(n.saturating_mul(60))));
         let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
         let all = |n: u32| (n as usize).saturating_mul(w.topics as usize);
         let groups = w.subscriptions_per_topic as usize;
         let reads = groups > 0 && w.consumer_per_subscription > 0;
-        self.knobs = Knobs {
+        self.knobs = LoadOptions {
             name: w.name.clone().or(stem),
             mode: Some(if reads { Mode::Both } else { Mode::Produce }),
             partitions: Some(all(w.partitions_per_topic)),
@@ -195,7 +195,7 @@ impl Omb {
             record_size: Some(SizeRange { min: w.message_size, max: w.message_size }),
             duration: minutes(w.test_duration_minutes),
             warmup: minutes(w.warmup_duration_minutes),
-            ..Knobs::default()
+            ..LoadOptions::default()
         };
         if w.topics > 1 {
             self.note(format!(
@@ -254,7 +254,7 @@ impl Omb {
 
     fn take_payload(&mut self, w: &Workload, path: &Path) {
         if w.use_randomized_payloads {
-            self.knobs.random_share = Some(Share(w.random_bytes_ratio.clamp(0.0, 1.0)));
+            self.knobs.random_share = Some(Fraction(w.random_bytes_ratio.clamp(0.0, 1.0)));
         } else if let Some(file) = &w.payload_file {
             // OMB runs above `workloads/`, beside which `payload/` lies.
             let folders = path.ancestors().skip(1).take(3).chain([Path::new("")]);
@@ -286,7 +286,7 @@ impl Omb {
                     "min.insync.replicas={value} is left out because there is only one local broker"
                 ));
             } else {
-                self.knobs.topic_config.push(super::quantity::Pair { name, value });
+                self.knobs.topic_config.push(super::quantity::SettingArg { name, value });
             }
         }
         let mut aside = Vec::new();
@@ -307,7 +307,7 @@ impl Omb {
                 aside.join(" ")
             ));
         }
-        if self.knobs.compression.is_some_and(|CodecWord(codec)| codec == Codec::None) {
+        if self.knobs.compression.is_some_and(|CodecArg(codec)| codec == Codec::None) {
             self.knobs.compression = None;
         }
         Ok(())
@@ -317,7 +317,7 @@ impl Omb {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::settle::settle;
+    use crate::bench::resolve::settle;
     use crate::load::plan::{Acks, Pace, Plan};
 
     fn file(name: &str) -> PathBuf {
@@ -325,7 +325,7 @@ mod tests {
     }
 
     fn plan(omb: &Omb) -> Plan {
-        let plan = settle(&Knobs::default(), &omb.knobs, String::new()).plan;
+        let plan = settle(&LoadOptions::default(), &omb.knobs, String::new()).plan;
         assert_eq!(plan.check(), Ok(()));
         plan
     }
@@ -376,7 +376,7 @@ mod tests {
         let omb = read(&file("workloads/max-rate.yaml"), None, true).expect("OMB's file");
         let p = plan(&omb);
         assert_eq!((p.pace, p.partitions, p.producers, p.consumers), (Pace::Closed, 10, 10, 10));
-        assert_eq!(omb.knobs.random_share, Some(Share(0.5)));
+        assert_eq!(omb.knobs.random_share, Some(Fraction(0.5)));
         assert_eq!(omb.notes.len(), 2, "{:?}", omb.notes);
         assert!(read(&file("workloads/search.yaml"), None, true).expect("OMB's file").search);
     }

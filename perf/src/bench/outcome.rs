@@ -1,11 +1,11 @@
 //! What the load measured → the parts of the report.
 
-use super::host::Others;
+use super::cpu_stats::CpuInterference;
 use crate::load::Outcome;
 use crate::load::interval::Counts;
 use crate::load::plan::Plan;
 use crate::load::warm::WarmWindow;
-use crate::report::cluster::{Failover, Killed};
+use crate::report::cluster::{Failover, KilledBroker};
 use crate::report::data;
 use crate::report::data::CheckVerdict;
 use crate::report::json::{Check, Percentiles, Rates, Transactions, Validity};
@@ -73,7 +73,7 @@ pub(super) fn data_check(outcome: &Outcome) -> Check {
 }
 
 /// What clients saw of partitions that lost their leader, and who was killed.
-pub(super) fn failover(outcome: &Outcome, killed: Option<Killed>) -> Option<Failover> {
+pub(super) fn failover(outcome: &Outcome, killed: Option<KilledBroker>) -> Option<Failover> {
     let seen = outcome.failover;
     (seen.is_some() || killed.is_some()).then(|| Failover {
         partitions: seen.map_or(0, |seen| seen.partitions as u32),
@@ -84,7 +84,7 @@ pub(super) fn failover(outcome: &Outcome, killed: Option<Killed>) -> Option<Fail
 }
 
 /// Whether the figures describe the broker.
-pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<Others>) -> Validity {
+pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterference>) -> Validity {
     let counts = outcome.measured.counts;
     let late_share = if counts.sends == 0 { 0.0 } else { counts.late_sends as f64 / counts.sends as f64 };
     let open = plan.pace.is_open() && plan.mode.produces();

@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 
-use super::quantity::Span;
+use super::quantity::DurationArg;
 use super::series::Series;
-use super::session::Session;
-use super::side::{Settings, Side};
-use super::{BenchArgs, words};
-use crate::compare::{self, Question, runs, text};
+use super::session::BenchSession;
+use super::side::{BrokerSettingChecks, SideOverrides};
+use super::{BenchArgs, describe};
+use crate::compare::{self, CompareOptions, runs, text};
+use crate::default_dirs;
 use crate::exit;
 use crate::load::clock;
-use crate::places;
 use crate::report::terminal::{self, Screen};
 use crate::report::{calendar, folder, machine, page, units, validity};
 
@@ -57,7 +57,7 @@ pub struct CompareArgs {
     pub noise: Option<PathBuf>,
     /// Longest wait between runs for the disk to become idle
     #[arg(long, value_name = "TIME", default_value = "30s", help_heading = "Comparison")]
-    pub quiet_max: Span,
+    pub quiet_max: DurationArg,
     /// The load that both sides share.
     #[command(flatten)]
     pub bench: BenchArgs,
@@ -67,9 +67,11 @@ pub struct CompareArgs {
 ///
 /// # Errors
 /// Sides that are none, or whatever kept a load from running.
-pub fn run(args: &CompareArgs, known: Settings) -> anyhow::Result<u8> {
+pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8> {
     if args.bench.floors.is_some() {
-        bail!(exit::Usage::new("--floors applies to a single run and cannot be used with `bench compare`"));
+        bail!(exit::UsageError::new(
+            "--floors applies to a single run and cannot be used with `bench compare`"
+        ));
     }
     compare::check_metrics(&args.metric)?;
     let sides = sides(args, known)?;
@@ -79,7 +81,7 @@ pub fn run(args: &CompareArgs, known: Settings) -> anyhow::Result<u8> {
     let out = folder::create(args.bench.out.as_deref(), &format!("compare-{run_id}"))?;
     let dirs = ["a", "b"].map(|side| out.join(side));
     let open =
-        |side: usize| Session::open(&BenchArgs { out: Some(dirs[side].clone()), ..loads[side].clone() });
+        |side: usize| BenchSession::open(&BenchArgs { out: Some(dirs[side].clone()), ..loads[side].clone() });
     let mut sessions = [open(0)?, open(1)?];
     let mut seconds = 0.0;
     for (session, load) in sessions.iter().zip(&loads) {
@@ -106,14 +108,14 @@ pub fn run(args: &CompareArgs, known: Settings) -> anyhow::Result<u8> {
             );
         }
     }
-    let stopped = sessions.iter_mut().try_for_each(Session::stop);
+    let stopped = sessions.iter_mut().try_for_each(BenchSession::stop);
     let code = judge(args, &sides, &dirs, &out)?;
     stopped.context("cleanup failed after the last run")?;
     Ok(code)
 }
 
 /// The sides as typed: one alone is held against nothing changed.
-fn sides(args: &CompareArgs, known: Settings) -> anyhow::Result<[Side; 2]> {
+fn sides(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<[SideOverrides; 2]> {
     let words = |typed: Option<&String>, more: &[String]| -> Vec<String> {
         let typed = typed.into_iter().flat_map(|words| words.split_whitespace()).map(str::to_string);
         typed.chain(more.iter().cloned()).collect()
@@ -122,9 +124,10 @@ fn sides(args: &CompareArgs, known: Settings) -> anyhow::Result<[Side; 2]> {
         [b] if args.a.is_empty() && args.b.is_empty() => (None, Some(b)),
         typed => (typed.first(), typed.get(1)),
     };
-    let sides = [Side::read(&words(a, &args.a), known)?, Side::read(&words(b, &args.b), known)?];
+    let sides =
+        [SideOverrides::read(&words(a, &args.a), known)?, SideOverrides::read(&words(b, &args.b), known)?];
     if sides[0] == sides[1] {
-        bail!(exit::Usage::new(
+        bail!(exit::UsageError::new(
             "A and B are the same: specify a difference, such as `ringlog bench compare partitions=6 \
              partitions=600`; `ringlog bench noise` measures the variation between identical runs"
         ));
@@ -132,7 +135,7 @@ fn sides(args: &CompareArgs, known: Settings) -> anyhow::Result<[Side; 2]> {
     Ok(sides)
 }
 
-fn announce(sides: &[Side; 2], pairs: u32, seconds: f64) {
+fn announce(sides: &[SideOverrides; 2], pairs: u32, seconds: f64) {
     for (name, side) in ["A", "B"].into_iter().zip(sides) {
         terminal::note(&format!("{name}       {}", side.name()));
     }
@@ -143,18 +146,23 @@ fn announce(sides: &[Side; 2], pairs: u32, seconds: f64) {
 }
 
 /// Compares what both sides left behind, prints it and writes it beside the runs.
-fn judge(args: &CompareArgs, sides: &[Side; 2], dirs: &[PathBuf; 2], out: &Path) -> anyhow::Result<u8> {
-    let read = |side: usize| -> anyhow::Result<runs::Side> {
-        Ok(runs::Side { label: Some(sides[side].name()), ..runs::read(&dirs[side])? })
+fn judge(
+    args: &CompareArgs,
+    sides: &[SideOverrides; 2],
+    dirs: &[PathBuf; 2],
+    out: &Path,
+) -> anyhow::Result<u8> {
+    let read = |side: usize| -> anyhow::Result<runs::RunSet> {
+        Ok(runs::RunSet { label: Some(sides[side].name()), ..runs::read(&dirs[side])? })
     };
     let (a, b) = (read(0)?, read(1)?);
-    let question = Question {
+    let question = CompareOptions {
         metrics: args.metric.clone(),
         deliberate: true,
-        command_line: words::as_typed(),
-        ..Question::default()
+        command_line: describe::as_typed(),
+        ..CompareOptions::default()
     };
-    let stores = args.noise.as_ref().map_or_else(places::all_noise, |store| vec![store.clone()]);
+    let stores = args.noise.as_ref().map_or_else(default_dirs::all_noise, |store| vec![store.clone()]);
     let document = compare::answer(&a, &b, &stores, question)?;
     let json = format!("{}\n", serde_json::to_string_pretty(&document)?);
     let write = |file: &Path, text: &str| {

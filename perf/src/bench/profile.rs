@@ -9,10 +9,10 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context, bail};
 use rustix::process::Signal;
 
-use crate::exit::Precondition;
+use crate::exit::PreconditionError;
 use crate::exit::sentence;
 use crate::process::{last_words, signal};
-use crate::report::profile::{HOT_MAX, Hot, Profile};
+use crate::report::profile::{HOT_MAX, HotFunction, Profile};
 
 /// Samples a second of CPU time: not in step with anything that ticks.
 const HERTZ: u32 = 97;
@@ -28,7 +28,7 @@ pub(super) struct Profiler {
 
 /// One that runs. It is ended when the value goes.
 #[derive(Debug)]
-pub(super) struct Profiling {
+pub(super) struct RunningProfiler {
     child: Child,
     out: PathBuf,
 }
@@ -41,14 +41,16 @@ impl Profiler {
     pub(super) fn new(out: &Path) -> anyhow::Result<Profiler> {
         let answers = Command::new("perf").arg("--version").stdin(Stdio::null()).output();
         if !answers.is_ok_and(|output| output.status.success()) {
-            bail!(Precondition::new("--profile needs the program `perf`; on Debian it is in linux-perf"));
+            bail!(PreconditionError::new(
+                "--profile needs the program `perf`; on Debian it is in linux-perf"
+            ));
         }
-        crate::report::folder::claim(out, FILE).map_err(crate::exit::Usage::because)?;
+        crate::report::folder::claim(out, FILE).map_err(crate::exit::UsageError::because)?;
         Ok(Profiler { out: out.to_path_buf() })
     }
 
     /// Samples the processes from now on; `None`, with a note, where the kernel forbids it.
-    pub(super) fn start(&self, pids: &[u32]) -> Option<Profiling> {
+    pub(super) fn start(&self, pids: &[u32]) -> Option<RunningProfiler> {
         let pids = pids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
         let child = Command::new("perf")
             .args(["record", "-q", "-e", "cpu-clock", "-F", &HERTZ.to_string(), "-p", &pids, "-o"])
@@ -58,7 +60,7 @@ impl Profiler {
             .stderr(Stdio::null())
             .spawn();
         match child {
-            Ok(child) => Some(Profiling { child, out: self.out.clone() }),
+            Ok(child) => Some(RunningProfiler { child, out: self.out.clone() }),
             Err(e) => {
                 eprintln!("ringlog: profiling failed: {e}");
                 None
@@ -67,7 +69,7 @@ impl Profiler {
     }
 }
 
-impl Profiling {
+impl RunningProfiler {
     /// Ends it and reads what it saw; `None`, with a note, if that was nothing.
     pub(super) fn finish(mut self) -> Option<Profile> {
         signal(&self.child, Signal::INT);
@@ -91,7 +93,7 @@ impl Profiling {
     }
 }
 
-impl Drop for Profiling {
+impl Drop for RunningProfiler {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
             signal(&self.child, Signal::INT);
@@ -101,14 +103,14 @@ impl Drop for Profiling {
 }
 
 /// Lines of `perf report -t '\t'`: share, module, `[.] symbol` or `[k] symbol`.
-fn hot(report: &str) -> Vec<Hot> {
+fn hot(report: &str) -> Vec<HotFunction> {
     let line = |line: &str| {
         let mut columns = line.split('\t');
         let share: f64 = columns.next()?.trim().strip_suffix('%')?.parse().ok()?;
         let module = columns.next()?.trim().to_string();
         let symbol = columns.next()?.trim();
         let symbol = symbol.split_once("] ").map_or(symbol, |(_, name)| name).trim().to_string();
-        Some(Hot { share: share / 100.0, module, symbol })
+        Some(HotFunction { share: share / 100.0, module, symbol })
     };
     report.lines().filter_map(line).take(HOT_MAX).collect()
 }

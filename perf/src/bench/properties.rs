@@ -2,8 +2,8 @@
 
 use anyhow::{Context, bail};
 
-use super::knobs::Knobs;
-use super::quantity::{AcksWord, Bytes, CodecWord, Span};
+use super::load_options::LoadOptions;
+use super::quantity::{AcksArg, Bytes, CodecArg, DurationArg};
 
 /// Whose settings they are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,7 +33,7 @@ pub(super) fn read(text: &str) -> Vec<(String, String)> {
 ///
 /// # Errors
 /// It cannot be honoured.
-pub(super) fn take(knobs: &mut Knobs, role: Role, name: &str, value: &str) -> anyhow::Result<bool> {
+pub(super) fn take(knobs: &mut LoadOptions, role: Role, name: &str, value: &str) -> anyhow::Result<bool> {
     let wrong = || format!("{name}={value}");
     let number = || value.parse::<u64>().with_context(wrong);
     let word = |e: String| anyhow::anyhow!(e).context(wrong());
@@ -50,15 +50,13 @@ pub(super) fn take(knobs: &mut Knobs, role: Role, name: &str, value: &str) -> an
         bail!("{}: not supported in a driver file; remove it and use --transactional", wrong());
     }
     match (role, name) {
-        (Role::Producer | Role::Common, "acks") => {
-            knobs.acks = Some(value.parse::<AcksWord>().map_err(word)?)
-        }
+        (Role::Producer | Role::Common, "acks") => knobs.acks = Some(value.parse::<AcksArg>().map_err(word)?),
         (Role::Producer | Role::Common, "batch.size") => knobs.batch_size = Some(Bytes(number()?.max(1))),
         (Role::Producer | Role::Common, "linger.ms") => {
-            knobs.linger = Some(Span(std::time::Duration::from_millis(number()?)));
+            knobs.linger = Some(DurationArg(std::time::Duration::from_millis(number()?)));
         }
         (Role::Producer | Role::Common, "compression.type") => {
-            knobs.compression = Some(value.parse::<CodecWord>().map_err(word)?);
+            knobs.compression = Some(value.parse::<CodecArg>().map_err(word)?);
         }
         (Role::Producer | Role::Common, "enable.idempotence") => {
             knobs.idempotence = Some(value.parse().with_context(wrong)?);

@@ -11,7 +11,7 @@ use crate::load::plan::{Acks, Stage, TransactionSize};
 
 /// A stretch of time: `30s`, `500ms`, `2m`, `1h`; a bare number is seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Span(pub Duration);
+pub struct DurationArg(pub Duration);
 
 /// A number of bytes: `1024`, `16KiB`, `1MB`, `2GiB`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,15 +28,15 @@ pub struct SizeRange {
 
 /// What producers wait for: `all`, `1` or `0`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct AcksWord(pub Acks);
+pub struct AcksArg(pub Acks);
 
 /// A codec by its Kafka name: `none`, `gzip`, `snappy`, `lz4` or `zstd`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct CodecWord(pub Codec);
+pub struct CodecArg(pub Codec);
 
 /// A share: `50%` or `0.5`.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Share(pub f64);
+pub struct Fraction(pub f64);
 
 /// Rates one after the other: `5000 for 10s, 40000 for 500ms`.
 #[derive(Clone, PartialEq, Debug)]
@@ -44,7 +44,7 @@ pub struct RatePlan(pub Vec<Stage>);
 
 /// A setting: `name=value`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Pair {
+pub struct SettingArg {
     /// Its name.
     pub name: String,
     /// Its value.
@@ -87,15 +87,15 @@ fn split(text: &str) -> Option<(f64, String)> {
     Some((number, text[at..].trim().to_ascii_lowercase()))
 }
 
-impl FromStr for Span {
+impl FromStr for DurationArg {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Span, String> {
+    fn from_str(text: &str) -> Result<DurationArg, String> {
         let parsed = split(text).and_then(|(number, unit)| {
             let (_, seconds) = TIME_UNITS.iter().find(|(name, _)| *name == unit)?;
             Duration::try_from_secs_f64(number * seconds).ok()
         });
-        parsed.map(Span).ok_or_else(|| format!("{text:?} is not a time; write 30s, 500ms or 2m"))
+        parsed.map(DurationArg).ok_or_else(|| format!("{text:?} is not a time; write 30s, 500ms or 2m"))
     }
 }
 
@@ -129,39 +129,39 @@ impl FromStr for SizeRange {
     }
 }
 
-impl FromStr for AcksWord {
+impl FromStr for AcksArg {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<AcksWord, String> {
+    fn from_str(text: &str) -> Result<AcksArg, String> {
         let known = ACKS.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
-        known.map(|(_, acks)| AcksWord(*acks)).ok_or_else(|| format!("{text:?} is not all, 1 or 0"))
+        known.map(|(_, acks)| AcksArg(*acks)).ok_or_else(|| format!("{text:?} is not all, 1 or 0"))
     }
 }
 
-impl FromStr for CodecWord {
+impl FromStr for CodecArg {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<CodecWord, String> {
+    fn from_str(text: &str) -> Result<CodecArg, String> {
         // Topics have another word for none.
         let text = if text.eq_ignore_ascii_case("uncompressed") { "none" } else { text };
         let known = CODECS.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
         known
-            .map(|(_, codec)| CodecWord(*codec))
+            .map(|(_, codec)| CodecArg(*codec))
             .ok_or_else(|| format!("{text:?} is not none, gzip, snappy, lz4 or zstd"))
     }
 }
 
-impl FromStr for Share {
+impl FromStr for Fraction {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Share, String> {
+    fn from_str(text: &str) -> Result<Fraction, String> {
         let (number, unit) = match text.trim().strip_suffix('%') {
             Some(number) => (number, 0.01),
             None => (text, 1.0),
         };
         let share = number.trim().parse::<f64>().ok().map(|n| n * unit).filter(|s| (0.0..=1.0).contains(s));
         share
-            .map(Share)
+            .map(Fraction)
             .ok_or_else(|| format!("{text:?} is not a fraction between 0 and 1; write 50% or 0.5"))
     }
 }
@@ -172,7 +172,7 @@ impl FromStr for TransactionSize {
 
     fn from_str(text: &str) -> Result<TransactionSize, String> {
         let size = if text.ends_with(char::is_alphabetic) {
-            text.parse().ok().map(|Span(length)| TransactionSize::Time(length))
+            text.parse().ok().map(|DurationArg(length)| TransactionSize::Time(length))
         } else {
             text.replace('_', "").parse().ok().map(TransactionSize::Records)
         };
@@ -186,7 +186,7 @@ impl fmt::Display for TransactionSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             TransactionSize::Records(records) => write!(f, "{records}"),
-            TransactionSize::Time(length) => write!(f, "{}", Span(*length)),
+            TransactionSize::Time(length) => write!(f, "{}", DurationArg(*length)),
         }
     }
 }
@@ -198,7 +198,7 @@ impl FromStr for RatePlan {
         let stage = |part: &str| {
             let (rate, length) = part.split_once(" for ")?;
             let records_per_s = rate.trim().replace('_', "").parse().ok()?;
-            Some(Stage { records_per_s, length: length.parse::<Span>().ok()?.0 })
+            Some(Stage { records_per_s, length: length.parse::<DurationArg>().ok()?.0 })
         };
         let stages: Option<Vec<Stage>> = text.split(',').map(stage).collect();
         stages
@@ -207,17 +207,17 @@ impl FromStr for RatePlan {
     }
 }
 
-impl FromStr for Pair {
+impl FromStr for SettingArg {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Pair, String> {
+    fn from_str(text: &str) -> Result<SettingArg, String> {
         let (name, value) =
             text.split_once('=').ok_or_else(|| format!("{text:?} is not a setting; write name=value"))?;
-        Ok(Pair { name: name.trim().to_string(), value: value.trim().to_string() })
+        Ok(SettingArg { name: name.trim().to_string(), value: value.trim().to_string() })
     }
 }
 
-impl fmt::Display for Share {
+impl fmt::Display for Fraction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}%", self.0 * 100.0)
     }
@@ -227,32 +227,32 @@ impl fmt::Display for RatePlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (i, stage) in self.0.iter().enumerate() {
             let comma = if i == 0 { "" } else { ", " };
-            write!(f, "{comma}{} for {}", stage.records_per_s, Span(stage.length))?;
+            write!(f, "{comma}{} for {}", stage.records_per_s, DurationArg(stage.length))?;
         }
         Ok(())
     }
 }
 
-impl fmt::Display for Pair {
+impl fmt::Display for SettingArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}={}", self.name, self.value)
     }
 }
 
-impl fmt::Display for AcksWord {
+impl fmt::Display for AcksArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.0.word())
     }
 }
 
-impl fmt::Display for CodecWord {
+impl fmt::Display for CodecArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = CODECS.iter().find(|(_, codec)| *codec == self.0).expect("every codec has a word").0;
         f.write_str(word)
     }
 }
 
-impl fmt::Display for Span {
+impl fmt::Display for DurationArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = self.0.as_millis();
         if ms.is_multiple_of(1_000) { write!(f, "{}s", ms / 1_000) } else { write!(f, "{:?}", self.0) }
@@ -312,16 +312,16 @@ macro_rules! deserialize_as_text {
     };
 }
 
-deserialize_as_text!(Span, Bytes, SizeRange, AcksWord, CodecWord, Share, RatePlan, TransactionSize);
+deserialize_as_text!(DurationArg, Bytes, SizeRange, AcksArg, CodecArg, Fraction, RatePlan, TransactionSize);
 
 /// In a workload file settings are a table, in order of their names.
-pub(super) fn pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Pair>, D::Error> {
+pub(super) fn pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<SettingArg>, D::Error> {
     let table = toml::Table::deserialize(deserializer)?;
-    let mut pairs: Vec<Pair> = table
+    let mut pairs: Vec<SettingArg> = table
         .into_iter()
         .map(|(name, value)| match value {
-            toml::Value::String(value) => Pair { name, value },
-            other => Pair { name, value: other.to_string() },
+            toml::Value::String(value) => SettingArg { name, value },
+            other => SettingArg { name, value: other.to_string() },
         })
         .collect();
     pairs.sort_by(|a, b| a.name.cmp(&b.name));
@@ -336,10 +336,10 @@ mod tests {
     fn times_are_read_as_people_write_them() {
         let cases = [("30s", 30_000), ("500ms", 500), ("2m", 120_000), ("1.5s", 1_500), ("7", 7_000)];
         for (text, ms) in cases {
-            assert_eq!(text.parse::<Span>().map(|s| s.0.as_millis()), Ok(ms), "{text}");
+            assert_eq!(text.parse::<DurationArg>().map(|s| s.0.as_millis()), Ok(ms), "{text}");
         }
         for bad in ["", "s", "-3s", "3 weeks", "1e400s"] {
-            assert!(bad.parse::<Span>().is_err(), "{bad}");
+            assert!(bad.parse::<DurationArg>().is_err(), "{bad}");
         }
     }
 
@@ -358,15 +358,15 @@ mod tests {
 
     #[test]
     fn shares_rate_plans_and_settings_are_read_and_printed_as_people_write_them() {
-        assert_eq!("50%".parse(), Ok(Share(0.5)));
+        assert_eq!("50%".parse(), Ok(Fraction(0.5)));
         for (text, codec) in [("LZ4", Codec::Lz4), ("uncompressed", Codec::None), ("none", Codec::None)] {
-            assert_eq!(text.parse(), Ok(CodecWord(codec)), "{text}");
+            assert_eq!(text.parse(), Ok(CodecArg(codec)), "{text}");
         }
-        assert_eq!("0.25".parse::<Share>().map(|s| s.to_string()), Ok("25%".to_string()));
-        assert!("101%".parse::<Share>().is_err() && "half".parse::<Share>().is_err());
+        assert_eq!("0.25".parse::<Fraction>().map(|s| s.to_string()), Ok("25%".to_string()));
+        assert!("101%".parse::<Fraction>().is_err() && "half".parse::<Fraction>().is_err());
         let plan: RatePlan = "5_000 for 10s, 0 for 1.5s,40000 for 500ms".parse().expect("a plan");
         assert_eq!(plan.to_string(), "5000 for 10s, 0 for 1.5s, 40000 for 500ms");
         assert!("5000".parse::<RatePlan>().is_err() && "".parse::<RatePlan>().is_err());
-        assert_eq!("a.b = c=d".parse::<Pair>().map(|p| p.to_string()), Ok("a.b=c=d".to_string()));
+        assert_eq!("a.b = c=d".parse::<SettingArg>().map(|p| p.to_string()), Ok("a.b=c=d".to_string()));
     }
 }

@@ -8,20 +8,20 @@ use std::time::Duration;
 
 use anyhow::Context;
 
-use super::knobs::Knobs;
-use super::quantity::Span;
-use super::session::Session;
-use super::settle::Settled;
+use super::load_options::LoadOptions;
+use super::quantity::DurationArg;
+use super::resolve::ResolvedLoad;
+use super::session::BenchSession;
 use crate::load::plan::Pace;
-use crate::report::cluster::{Replication, Side};
+use crate::report::cluster::{Replication, ReplicationRun};
 use crate::report::data::{Interval, Verdict};
 use crate::report::json::{Percentiles, Rates};
 use crate::report::{Run, terminal};
 
 /// The load with one replica.
 #[derive(Debug)]
-pub(super) struct Turns {
-    knobs: Knobs,
+pub(super) struct SingleReplicaBaseline {
+    knobs: LoadOptions,
     /// What all turns did together.
     sum: Interval,
     taken: usize,
@@ -29,9 +29,9 @@ pub(super) struct Turns {
     pub(super) broken: Option<String>,
 }
 
-impl Turns {
+impl SingleReplicaBaseline {
     /// `None` where nothing is replicated while it is measured, or the rate is a share of what each side would reach.
-    pub(super) fn beside(settled: &Settled, knobs: &Knobs) -> Option<Turns> {
+    pub(super) fn beside(settled: &ResolvedLoad, knobs: &LoadOptions) -> Option<SingleReplicaBaseline> {
         let plan = &settled.plan;
         if !settled.replicates() || !plan.mode.produces() {
             return None;
@@ -42,17 +42,17 @@ impl Turns {
         }
         // Half a plan of rates is another load.
         let halves = if plan.stages.is_empty() { 2 } else { 1 };
-        let knobs = Knobs {
+        let knobs = LoadOptions {
             replication_factor: Some(1),
             kill_one: Some(false),
-            duration: Some(Span(plan.duration / halves)),
+            duration: Some(DurationArg(plan.duration / halves)),
             ..knobs.clone()
         };
-        Some(Turns { knobs, sum: Interval::default(), taken: 0, broken: None })
+        Some(SingleReplicaBaseline { knobs, sum: Interval::default(), taken: 0, broken: None })
     }
 
     /// One turn, whose report lies below that of the run.
-    pub(super) fn take(&mut self, session: &mut Session) -> anyhow::Result<()> {
+    pub(super) fn take(&mut self, session: &mut BenchSession) -> anyhow::Result<()> {
         self.taken += 1;
         let name = format!("one-replica-{}", self.taken);
         terminal::note(&format!("run     baseline with one replica ({} of 2)", self.taken));
@@ -85,8 +85,8 @@ impl Turns {
     }
 }
 
-fn side(sum: &Interval) -> Side {
-    Side {
+fn side(sum: &Interval) -> ReplicationRun {
+    ReplicationRun {
         throughput: Rates::of(sum.counts.records_in, sum.counts.bytes_in, sum.length),
         response_us: Percentiles::of(sum.latency.produce_response.as_ref()),
     }
@@ -94,21 +94,21 @@ fn side(sum: &Interval) -> Side {
 
 #[cfg(test)]
 mod tests {
-    use super::super::settle::settle;
+    use super::super::resolve::settle;
     use super::super::workload::parse;
     use super::*;
     use crate::report::sample;
 
-    fn turns(load: &str) -> Option<Turns> {
+    fn turns(load: &str) -> Option<SingleReplicaBaseline> {
         let knobs = parse(load).expect("a workload");
-        Turns::beside(&settle(&knobs, &Knobs::default(), String::new()), &knobs)
+        SingleReplicaBaseline::beside(&settle(&knobs, &LoadOptions::default(), String::new()), &knobs)
     }
 
     #[test]
     fn only_what_is_replicated_at_one_rate_is_compared() {
         let turns_of = turns("nodes = 3\nduration = '30s'\nkill-one = true").expect("turns");
         assert_eq!((turns_of.knobs.replication_factor, turns_of.knobs.kill_one), (Some(1), Some(false)));
-        assert_eq!(turns_of.knobs.duration, Some(Span(Duration::from_secs(15))));
+        assert_eq!(turns_of.knobs.duration, Some(DurationArg(Duration::from_secs(15))));
         for alone in ["", "nodes = 3\nreplication-factor = 1", "nodes = 3\nmode = 'fetch-hot'"] {
             assert!(turns(alone).is_none(), "{alone}");
         }

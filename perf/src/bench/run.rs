@@ -3,13 +3,13 @@
 use anyhow::Context;
 
 use super::BenchArgs;
-use super::around::Around;
-use super::replication::Turns;
-use super::session::Session;
+use super::replication::SingleReplicaBaseline;
+use super::run_floors::RunFloors;
+use super::session::BenchSession;
 use crate::exit;
 use crate::exit::sentence;
 use crate::load::Outcome;
-use crate::report::json::Document;
+use crate::report::json::RunReport;
 use crate::report::{print_summary, validity};
 
 /// Runs a bench; returns its exit code.
@@ -17,14 +17,14 @@ use crate::report::{print_summary, validity};
 /// # Errors
 /// Whatever kept the load from starting, or the report from being written.
 pub fn run(args: &BenchArgs) -> anyhow::Result<u8> {
-    let mut session = Session::open(args)?;
+    let mut session = BenchSession::open(args)?;
     let settled = session.settle(&args.knobs, None)?;
-    let around = Around::before(args, &settled.plan)?;
+    let around = RunFloors::before(args, &settled.plan)?;
     session.start(&settled)?;
     session.header(&settled);
     let out = session.out().to_path_buf();
     let run_id = session.run_id().to_string();
-    let mut turns = Turns::beside(&settled, &args.knobs);
+    let mut turns = SingleReplicaBaseline::beside(&settled, &args.knobs);
     turns.as_mut().map_or(Ok(()), |turns| turns.take(&mut session))?;
     let measured = session.measure(settled, run_id);
     let measured = measured.and_then(|(mut run, outcome)| {
@@ -63,7 +63,7 @@ pub fn run(args: &BenchArgs) -> anyhow::Result<u8> {
 
 /// What a finished run exits with. Broken data outranks everything, a broken connection a late generator, and that a broken
 /// limit, of which it may be the cause. A broker that could not keep up breaks its limits by itself.
-pub(super) fn exit_code(report: &Document, outcome: &Outcome) -> u8 {
+pub(super) fn exit_code(report: &RunReport, outcome: &Outcome) -> u8 {
     let verdict = report.verdict.exit_code();
     let broken = report.slo.iter().any(|slo| !slo.held);
     match &outcome.failure {

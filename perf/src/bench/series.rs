@@ -4,13 +4,13 @@ use std::path::Path;
 
 use anyhow::Context;
 
-use super::knobs::Knobs;
-use super::quantity::Span;
+use super::load_options::LoadOptions;
+use super::quantity::DurationArg;
 use super::run::exit_code;
-use super::session::Session;
-use crate::report::json::Document;
+use super::session::BenchSession;
+use crate::report::json::RunReport;
 use crate::report::{terminal, units};
-use crate::versus::quiet::Watch;
+use crate::versus::disk_idle::DiskIdleMonitor;
 
 /// Between two runs: dirty memory below this, a disk at rest and the space back.
 const DIRTY_MAX: u64 = 16 << 20;
@@ -18,25 +18,25 @@ const DIRTY_MAX: u64 = 16 << 20;
 /// The runs of one command.
 #[derive(Debug)]
 pub(super) struct Series {
-    watch: Watch,
+    watch: DiskIdleMonitor,
     runs: u32,
 }
 
 impl Series {
     /// Watches the disk of `data` from now on, and waits for it at most `quiet_max` between two runs.
-    pub(super) fn start(data: &Path, quiet_max: Span) -> anyhow::Result<Series> {
+    pub(super) fn start(data: &Path, quiet_max: DurationArg) -> anyhow::Result<Series> {
         std::fs::create_dir_all(data).with_context(|| format!("cannot create {}", data.display()))?;
-        Ok(Series { watch: Watch::new(data, DIRTY_MAX, quiet_max.0), runs: 0 })
+        Ok(Series { watch: DiskIdleMonitor::new(data, DIRTY_MAX, quiet_max.0), runs: 0 })
     }
 
     /// One run of the session's load, written into its folder below the session's. `word` stands before its figures.
     /// Returns its figures and what it would exit with.
     pub(super) fn run(
         &mut self,
-        session: &mut Session,
-        knobs: &Knobs,
+        session: &mut BenchSession,
+        knobs: &LoadOptions,
         word: &str,
-    ) -> anyhow::Result<(Document, u8)> {
+    ) -> anyhow::Result<(RunReport, u8)> {
         let waited = self.watch.await_space();
         self.watch.wait(waited);
         self.runs += 1;
@@ -57,7 +57,7 @@ impl Series {
     }
 }
 
-fn line(document: &Document) -> String {
+fn line(document: &RunReport) -> String {
     let ms =
         |us: Option<f64>| us.map_or_else(|| "-".to_string(), |us| units::milliseconds((us * 1e3) as u64));
     let latency = document.produce.response_us.or(document.fetch_us);

@@ -7,22 +7,22 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use super::cluster::Killer;
-use super::knobs::Knobs;
+use super::load_options::LoadOptions;
 use super::profile::Profiler;
-use super::quantity::Span;
-use super::settle::{Settled, load_settings, settle};
+use super::quantity::DurationArg;
+use super::resolve::{ResolvedLoad, load_settings, settle};
 use super::target::Target;
-use super::watch::{Seen, Wanted, watch};
-use super::{BenchArgs, cluster, outcome, slo, words, workload};
+use super::watch::{BrokerObservations, WatchOptions, watch};
+use super::{BenchArgs, cluster, describe, outcome, slo, workload};
 use crate::exit;
-use crate::load::access::Access;
+use crate::load::access::ConnectionConfig;
 use crate::load::cpus::usable_cpus;
 use crate::load::null::KEEP_BYTES_MAX;
 use crate::load::plan::Payload;
 use crate::load::warm::WarmWindow;
 use crate::load::{self, Outcome, clock};
 use crate::report::data::{BrokerFacts, LoadSettings, MachineFingerprint, SCHEMA_VERSION, Verdict};
-use crate::report::json::{Document, Produce};
+use crate::report::json::{Produce, RunReport};
 use crate::report::{Run, calendar, folder, machine};
 use crate::security::SecurityArgs;
 use crate::security::certificate::Certificate;
@@ -36,10 +36,10 @@ const PAYLOAD_FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// A bench from its first to its last broker process.
 #[derive(Debug)]
-pub(super) struct Session {
+pub(super) struct BenchSession {
     /// With the settings of the workload's own broker among `set`.
     args: BenchArgs,
-    file: Knobs,
+    file: LoadOptions,
     machine: MachineFingerprint,
     run_id: String,
     out: PathBuf,
@@ -47,7 +47,7 @@ pub(super) struct Session {
     target: Option<Target>,
     broker: BrokerFacts,
     brokers: Vec<String>,
-    access: Access,
+    access: ConnectionConfig,
     /// What brokers of our own show, with `--tls`.
     certificate: Option<Certificate>,
     /// Why somebody's broker still has a topic of ours.
@@ -55,9 +55,9 @@ pub(super) struct Session {
     profiler: Option<Profiler>,
 }
 
-impl Session {
+impl BenchSession {
     /// Reads the workload and makes the report's folder.
-    pub(super) fn open(args: &BenchArgs) -> anyhow::Result<Session> {
+    pub(super) fn open(args: &BenchArgs) -> anyhow::Result<BenchSession> {
         let mut args = args.clone();
         let file = workload::of(&args)?;
         let sets: Vec<String> = file.broker_config.iter().map(ToString::to_string).collect();
@@ -75,11 +75,11 @@ impl Session {
         let out = folder::create(args.out.as_deref(), &run_id)?;
         if args.out.is_some() {
             // Checked before the load, so that a conflict does not cost the user a whole run.
-            Run::claim_files(&out).map_err(exit::Usage::because)?;
+            Run::claim_files(&out).map_err(exit::UsageError::because)?;
         }
         let profiler = args.profile.then(|| Profiler::new(&out)).transpose()?;
         let (brokers, broker) = (args.brokers.clone(), BrokerFacts::foreign(""));
-        Ok(Session {
+        Ok(BenchSession {
             args,
             file,
             machine,
@@ -97,7 +97,7 @@ impl Session {
     }
 
     /// Settles one load on a topic of its own; `step` tells the topics of one session apart.
-    pub(super) fn settle(&self, knobs: &Knobs, step: Option<usize>) -> anyhow::Result<Settled> {
+    pub(super) fn settle(&self, knobs: &LoadOptions, step: Option<usize>) -> anyhow::Result<ResolvedLoad> {
         let step = step.map(|n| format!("-{n}")).unwrap_or_default();
         // Two runs may begin in the same second.
         let topic = format!("ringlog-bench-{}-{}{step}", self.run_id, std::process::id());
@@ -123,19 +123,19 @@ impl Session {
         if let (Some(file), Some(rule)) = (&settled.warm_like, &mut plan.warm_rule) {
             rule.before = Some(measured_before(file)?);
         }
-        plan.check().map_err(exit::Usage::because)?;
+        plan.check().map_err(exit::UsageError::because)?;
         cluster::check(&settled, &self.args)?;
         Ok(settled)
     }
 
     /// Sets window and warm-up where neither flags nor the workload do.
-    pub(super) fn default_times(&self, knobs: &mut Knobs, window: Duration, warm_up: Duration) {
-        knobs.duration = knobs.duration.or(self.file.duration).or(Some(Span(window)));
-        knobs.warmup = knobs.warmup.or(self.file.warmup).or(Some(Span(warm_up)));
+    pub(super) fn default_times(&self, knobs: &mut LoadOptions, window: Duration, warm_up: Duration) {
+        knobs.duration = knobs.duration.or(self.file.duration).or(Some(DurationArg(window)));
+        knobs.warmup = knobs.warmup.or(self.file.warmup).or(Some(DurationArg(warm_up)));
     }
 
     /// Starts the broker, if it is ours; `settled` is the largest load that it will get.
-    pub(super) fn start(&mut self, settled: &Settled) -> anyhow::Result<()> {
+    pub(super) fn start(&mut self, settled: &ResolvedLoad) -> anyhow::Result<()> {
         let target = Target::start(&self.args, settled, self.certificate.as_ref(), &self.run_id, &self.out)?;
         self.brokers = target.addresses(&self.args);
         self.broker = target.facts(&self.brokers.join(","));
@@ -144,8 +144,8 @@ impl Session {
     }
 
     /// Says what is about to happen, on standard error.
-    pub(super) fn header(&self, settled: &Settled) {
-        words::header(settled, &self.machine, &self.broker);
+    pub(super) fn header(&self, settled: &ResolvedLoad) {
+        describe::header(settled, &self.machine, &self.broker);
     }
 
     /// Where the report goes.
@@ -159,8 +159,12 @@ impl Session {
     }
 
     /// Carries out one load and deletes its topic if the load created it. A topic that cannot be deleted is told by
-    /// [`Session::stop`]: the figures are none the worse for it.
-    pub(super) fn measure(&mut self, mut settled: Settled, run_id: String) -> anyhow::Result<(Run, Outcome)> {
+    /// [`BenchSession::stop`]: the figures are none the worse for it.
+    pub(super) fn measure(
+        &mut self,
+        mut settled: ResolvedLoad,
+        run_id: String,
+    ) -> anyhow::Result<(Run, Outcome)> {
         let mut target = self.target.take().expect("the session was started");
         settled.plan.brokers.clone_from(&self.brokers);
         let mut killer = Killer { plan: &settled.plan, done: None };
@@ -184,7 +188,7 @@ impl Session {
                 "no broker was killed: the run ended too early, or no partition leader was found".to_string(),
             );
         }
-        let document = Document {
+        let document = RunReport {
             schema_version: SCHEMA_VERSION,
             run_id,
             tool_version: env!("CARGO_PKG_VERSION").to_string(),
@@ -195,8 +199,8 @@ impl Session {
             warm_up: outcome::warm_up(&outcome, plan),
             partial: outcome.interrupted || outcome.failure.is_some(),
             verdict: Verdict::Valid,
-            command_line: words::command_line(&settled, &self.args),
-            settings: words::settings(&settled, &self.args),
+            command_line: describe::command_line(&settled, &self.args),
+            settings: describe::settings(&settled, &self.args),
             load: LoadSettings { max_records_per_s: outcome.max_records_per_s, ..load_settings(plan) },
             machine: self.machine.clone(),
             durability: durability.into(),
@@ -235,11 +239,11 @@ impl Session {
     /// Drives the load on a thread of its own, while this one watches.
     fn drive(
         &self,
-        settled: &Settled,
+        settled: &ResolvedLoad,
         target: &mut Target,
         created_topic: Arc<AtomicBool>,
         killer: Option<&mut Killer<'_>>,
-    ) -> anyhow::Result<(Outcome, Seen)> {
+    ) -> anyhow::Result<(Outcome, BrokerObservations)> {
         let (send, receive) = sync_channel(PROGRESS_QUEUE);
         let (plan, stop) = (settled.plan.clone(), Arc::clone(&self.stop));
         let generator = std::thread::Builder::new().name("load".to_string()).spawn(move || {
@@ -256,7 +260,7 @@ impl Session {
             })
         })?;
         let profiler = self.profiler.as_ref();
-        let wanted = Wanted { data: &self.args.data, profiler, quiet: self.args.json, killer };
+        let wanted = WatchOptions { data: &self.args.data, profiler, quiet: self.args.json, killer };
         let seen = watch(&receive, target, wanted);
         let outcome = generator.join().map_err(|_| anyhow::anyhow!("the generator panicked"))??;
         Ok((outcome, seen))
@@ -280,7 +284,7 @@ impl Session {
 }
 
 /// How the load gets in, and the certificate that brokers of our own need for that.
-fn access(args: &BenchArgs, file: &Knobs) -> anyhow::Result<(Access, Option<Certificate>)> {
+fn access(args: &BenchArgs, file: &LoadOptions) -> anyhow::Result<(ConnectionConfig, Option<Certificate>)> {
     let tls = args.knobs.tls.or(file.tls);
     if !args.brokers.is_empty() {
         let mut security = args.security.clone();
@@ -296,7 +300,7 @@ fn access(args: &BenchArgs, file: &Knobs) -> anyhow::Result<(Access, Option<Cert
 }
 
 fn payload(file: &Path) -> anyhow::Result<Payload> {
-    let refuse = |what: String| exit::Usage::new(format!("payload file {}: {what}", file.display()));
+    let refuse = |what: String| exit::UsageError::new(format!("payload file {}: {what}", file.display()));
     let length = std::fs::metadata(file).map_err(|e| refuse(e.to_string()))?.len();
     if !(1..=PAYLOAD_FILE_BYTES_MAX).contains(&length) {
         return Err(
@@ -308,9 +312,9 @@ fn payload(file: &Path) -> anyhow::Result<Payload> {
 
 /// What a run that is over did in its window.
 fn measured_before(file: &Path) -> anyhow::Result<WarmWindow> {
-    let refuse = |what: String| exit::Usage::new(format!("--warmup-like {}: {what}", file.display()));
+    let refuse = |what: String| exit::UsageError::new(format!("--warmup-like {}: {what}", file.display()));
     let text = std::fs::read_to_string(file).map_err(|e| refuse(e.to_string()))?;
-    let report: Document = serde_json::from_str(&text).map_err(|e| refuse(e.to_string()))?;
+    let report: RunReport = serde_json::from_str(&text).map_err(|e| refuse(e.to_string()))?;
     let (made, read) = (&report.throughput, report.throughput_read.as_ref());
     let length = read.map_or(made.wall_s, |read| read.wall_s.max(made.wall_s));
     Ok(WarmWindow {

@@ -6,9 +6,9 @@ use anyhow::{Context, bail};
 use clap::{Args, Command, FromArgMatches};
 
 use super::BenchArgs;
-use super::knobs::{Knobs, PACES};
-use super::quantity::Pair;
-use crate::exit::Usage;
+use super::load_options::{LoadOptions, PACES};
+use super::quantity::SettingArg;
+use crate::exit::UsageError;
 use crate::security::secrets::redacted;
 
 /// The word for a side on which nothing is changed.
@@ -16,7 +16,7 @@ const PLAIN: &str = "default";
 
 /// What the binary says of the settings of the broker that it carries, before there is a broker to ask.
 #[derive(Clone, Copy, Debug)]
-pub struct Settings {
+pub struct BrokerSettingChecks {
     /// Whether topics have a setting of this name.
     pub is_of_topics: fn(&str) -> bool,
     /// What is wrong with settings `NAME=VALUE` of a broker.
@@ -25,30 +25,30 @@ pub struct Settings {
 
 /// What a side has that the load has not.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Side {
+pub(super) struct SideOverrides {
     /// As typed.
     words: Vec<String>,
     /// Knobs of the load, name and value.
     load: Vec<(String, String)>,
-    topic: Vec<Pair>,
+    topic: Vec<SettingArg>,
     broker: Vec<String>,
     binary: Option<PathBuf>,
     brokers: Vec<String>,
 }
 
-impl Side {
+impl SideOverrides {
     /// Reads the words of a side.
     ///
     /// # Errors
-    /// A word that is none of them, as a sentence for the user ([`Usage`]).
-    pub(super) fn read(words: &[String], known: Settings) -> anyhow::Result<Side> {
-        let mut side = Side { words: words.to_vec(), ..Side::default() };
+    /// A word that is none of them, as a sentence for the user ([`UsageError`]).
+    pub(super) fn read(words: &[String], known: BrokerSettingChecks) -> anyhow::Result<SideOverrides> {
+        let mut side = SideOverrides { words: words.to_vec(), ..SideOverrides::default() };
         for word in words.iter().filter(|word| *word != PLAIN) {
             let setting = word.split_once('=').filter(|(name, _)| !name.contains('/'));
             if let Some((name, value)) = setting {
                 side.set(name, value, word, known)?;
             } else if Path::new(word).is_dir() {
-                bail!(Usage::new(format!(
+                bail!(UsageError::new(format!(
                     "{word} is a directory; compare existing runs with `ringlog report compare A B`"
                 )));
             } else if Path::new(word).is_file() {
@@ -56,7 +56,7 @@ impl Side {
             } else if word.split(',').all(is_address) {
                 side.brokers = word.split(',').map(str::to_string).collect();
             } else {
-                bail!(Usage::new(format!(
+                bail!(UsageError::new(format!(
                     "{word} is not NAME=VALUE, a ringlog binary, a broker's HOST:PORT or `{PLAIN}`"
                 )));
             }
@@ -64,11 +64,11 @@ impl Side {
         Ok(side)
     }
 
-    fn set(&mut self, name: &str, value: &str, word: &str, known: Settings) -> anyhow::Result<()> {
+    fn set(&mut self, name: &str, value: &str, word: &str, known: BrokerSettingChecks) -> anyhow::Result<()> {
         if is_knob(name) {
             self.load.push((name.to_string(), value.to_string()));
         } else if (known.is_of_topics)(name) {
-            self.topic.push(word.parse().map_err(|why: String| Usage::new(why))?);
+            self.topic.push(word.parse().map_err(|why: String| UsageError::new(why))?);
         } else {
             self.broker.push(word.to_string());
         }
@@ -85,7 +85,7 @@ impl Side {
     ///
     /// # Errors
     /// A value that a setting does not take, or a setting that this side's broker cannot be given.
-    pub(super) fn of(&self, load: &BenchArgs, known: Settings) -> anyhow::Result<BenchArgs> {
+    pub(super) fn of(&self, load: &BenchArgs, known: BrokerSettingChecks) -> anyhow::Result<BenchArgs> {
         let mut args = load.clone();
         if self.load.iter().any(|(name, _)| PACES.contains(&name.as_str())) {
             args.knobs = args.knobs.unpaced();
@@ -93,7 +93,7 @@ impl Side {
         let flags = self.load.iter().map(|(name, value)| format!("--{name}={value}"));
         let matches = knobs_command().try_get_matches_from(std::iter::once("side".to_string()).chain(flags));
         let first = |e: clap::Error| e.to_string().lines().next().unwrap_or_default().replace("error: ", "");
-        let matches = matches.map_err(|e| Usage::new(first(e)))?;
+        let matches = matches.map_err(|e| UsageError::new(first(e)))?;
         args.knobs.update_from_arg_matches(&matches)?;
         args.knobs.topic_config.retain(|old| self.topic.iter().all(|new| new.name != old.name));
         args.knobs.topic_config.extend(self.topic.iter().cloned());
@@ -104,20 +104,20 @@ impl Side {
         args.broker_binary = self.binary.clone().or(args.broker_binary);
         if !args.brokers.is_empty() && (!self.broker.is_empty() || args.broker_binary.is_some()) {
             let what = self.broker.first().map_or("a binary", String::as_str);
-            bail!(Usage::new(format!(
+            bail!(UsageError::new(format!(
                 "{what} applies only to local brokers, not to a broker that is already running"
             )));
         }
         // Another binary knows its settings itself.
         if !self.broker.is_empty() && args.broker_binary.is_none() {
-            (known.check)(&self.broker).context("invalid broker setting").map_err(Usage::because)?;
+            (known.check)(&self.broker).context("invalid broker setting").map_err(UsageError::because)?;
         }
         Ok(args)
     }
 }
 
 fn knobs_command() -> Command {
-    Knobs::augment_args(Command::new("side").no_binary_name(false))
+    LoadOptions::augment_args(Command::new("side").no_binary_name(false))
 }
 
 fn is_knob(name: &str) -> bool {
@@ -137,7 +137,7 @@ mod tests {
     use crate::load::plan::Pace;
 
     /// A broker with one setting, and one of its topics.
-    const KNOWN: Settings = Settings {
+    const KNOWN: BrokerSettingChecks = BrokerSettingChecks {
         is_of_topics: |name| name == "flush.messages",
         check: |sets| match sets.iter().find(|set| !set.starts_with("log.segment.bytes=")) {
             Some(unknown) => bail!("there is no setting {unknown}"),
@@ -145,8 +145,8 @@ mod tests {
         },
     };
 
-    fn side(words: &str) -> anyhow::Result<Side> {
-        Side::read(&words.split(' ').map(str::to_string).collect::<Vec<_>>(), KNOWN)
+    fn side(words: &str) -> anyhow::Result<SideOverrides> {
+        SideOverrides::read(&words.split(' ').map(str::to_string).collect::<Vec<_>>(), KNOWN)
     }
 
     #[test]
@@ -162,7 +162,7 @@ mod tests {
             (topic, args.set),
             (vec!["flush.messages=9".to_string()], vec!["log.segment.bytes=1048576".to_string()])
         );
-        let plan = super::super::settle::settle(&args.knobs, &Knobs::default(), String::new()).plan;
+        let plan = super::super::resolve::settle(&args.knobs, &LoadOptions::default(), String::new()).plan;
         assert!(matches!(plan.pace, Pace::Open { records_per_s: 500.0, .. }), "{:?}", plan.pace);
         assert_eq!(side(PLAIN).expect("nothing").of(&load, KNOWN).expect("a load").knobs, load.knobs);
     }

@@ -8,17 +8,17 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use super::quantity::{Bytes, Share, Span};
+use super::quantity::{Bytes, DurationArg, Fraction};
 use super::workload::nearest;
 use crate::report::data::SloResult;
-use crate::report::json::Document;
+use crate::report::json::RunReport;
 
 /// Every key of a report: the list that its schema is tested against.
 const KEYS: &str = include_str!("../../tests/data/report_keys.txt");
 
 /// How a figure must stand to its limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Order {
+enum LimitOperator {
     Below,
     AtMost,
     Above,
@@ -26,14 +26,18 @@ enum Order {
 }
 
 /// Longer signs first: `<` begins `<=`.
-const ORDERS: [(&str, Order); 4] =
-    [("<=", Order::AtMost), (">=", Order::AtLeast), ("<", Order::Below), (">", Order::Above)];
+const ORDERS: [(&str, LimitOperator); 4] = [
+    ("<=", LimitOperator::AtMost),
+    (">=", LimitOperator::AtLeast),
+    ("<", LimitOperator::Below),
+    (">", LimitOperator::Above),
+];
 
 /// One limit.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Slo {
     key: String,
-    order: Order,
+    order: LimitOperator,
     /// In the unit of the key.
     limit: f64,
     /// The limit as written.
@@ -66,13 +70,13 @@ impl Unit {
     }
 
     fn read(self, text: &str) -> Result<f64, String> {
-        let seconds = || text.parse::<Span>().map(|span| span.0.as_secs_f64());
+        let seconds = || text.parse::<DurationArg>().map(|span| span.0.as_secs_f64());
         match self {
             Unit::Microseconds => seconds().map(|s| s * 1e6),
             Unit::Milliseconds => seconds().map(|s| s * 1e3),
             Unit::Seconds => seconds(),
             Unit::Bytes => text.parse::<Bytes>().map(|bytes| bytes.0 as f64),
-            Unit::Share => text.parse::<Share>().map(|share| share.0),
+            Unit::Share => text.parse::<Fraction>().map(|share| share.0),
             Unit::Number => text.replace('_', "").parse().map_err(|_| format!("{text:?} is not a number")),
         }
     }
@@ -102,10 +106,10 @@ impl Slo {
     fn judge(&self, document: &Value) -> SloResult {
         let value = document.pointer(&format!("/{}", self.key.replace('.', "/"))).and_then(Value::as_f64);
         let holds = |value: f64| match self.order {
-            Order::Below => value < self.limit,
-            Order::AtMost => value <= self.limit,
-            Order::Above => value > self.limit,
-            Order::AtLeast => value >= self.limit,
+            LimitOperator::Below => value < self.limit,
+            LimitOperator::AtMost => value <= self.limit,
+            LimitOperator::Above => value > self.limit,
+            LimitOperator::AtLeast => value >= self.limit,
         };
         let (key, limit) = (self.key.clone(), self.text.clone());
         SloResult { key, limit, value, held: value.is_some_and(holds) }
@@ -113,7 +117,7 @@ impl Slo {
 }
 
 /// What became of each limit.
-pub(super) fn judge(slos: &[Slo], document: &Document) -> Vec<SloResult> {
+pub(super) fn judge(slos: &[Slo], document: &RunReport) -> Vec<SloResult> {
     let document = serde_json::to_value(document).unwrap_or_default();
     slos.iter().map(|slo| slo.judge(&document)).collect()
 }

@@ -12,7 +12,7 @@ use crate::report::stages::{BrokerStages, CoreBusy, StageTime};
 
 /// Everything at one moment, since the broker began.
 #[derive(Debug, Default)]
-pub(super) struct Look {
+pub(super) struct BrokerMetricsSnapshot {
     /// By API and stage, or by the name alone, all cores together.
     histograms: BTreeMap<String, Histogram<u64>>,
     /// CPU seconds and clock seconds of each core.
@@ -27,14 +27,14 @@ pub(super) struct Look {
 ///
 /// # Errors
 /// No answer, or one that is not our broker's.
-pub(super) fn look(address: &str) -> anyhow::Result<Look> {
-    let mut look = Look::default();
+pub(super) fn look(address: &str) -> anyhow::Result<BrokerMetricsSnapshot> {
+    let mut look = BrokerMetricsSnapshot::default();
     look.take_histograms(admin::get(address, "/histograms")?.as_bytes())?;
     look.take_metrics(&admin::get(address, "/metrics")?);
     Ok(look)
 }
 
-impl Look {
+impl BrokerMetricsSnapshot {
     /// Takes an interval log with tags `CORE.API.STAGE` and `CORE.NAME`.
     fn take_histograms(&mut self, log: &[u8]) -> anyhow::Result<()> {
         let taken = hlog::read(log, |tag, _, one| {
@@ -69,7 +69,7 @@ impl Look {
     }
 
     /// What happened since `start`, an earlier look at the same broker.
-    pub(super) fn since(&self, start: &Look) -> anyhow::Result<BrokerStages> {
+    pub(super) fn since(&self, start: &BrokerMetricsSnapshot) -> anyhow::Result<BrokerStages> {
         let mut window_s: f64 = 0.0;
         let mut cores = Vec::new();
         for (&core, &(busy, clock)) in &self.cores {
@@ -117,10 +117,10 @@ mod tests {
     const PAGE: &str = "# HELP ringlog_core_busy_seconds_total x\nringlog_core_busy_seconds_total{core=\"1\"} 2.5\n\
         ringlog_core_clock_seconds_total{core=\"1\"} 10\n";
 
-    fn looked(values: &[u64], metrics: &str) -> Look {
+    fn looked(values: &[u64], metrics: &str) -> BrokerMetricsSnapshot {
         let mut histogram = Histogram::<u64>::new_with_bounds(64, 60_000_000_000, 2).expect("bounds");
         values.iter().for_each(|v| histogram.record(*v).expect("in bounds"));
-        let mut look = Look::default();
+        let mut look = BrokerMetricsSnapshot::default();
         look.histograms.insert("produce.flush".to_string(), histogram);
         look.take_metrics(metrics);
         look

@@ -9,19 +9,21 @@ use anyhow::{Context, bail};
 use hdrhistogram::Histogram;
 
 use super::BenchArgs;
-use super::knobs::Knobs;
-use super::limit::Limit;
-use super::quantity::Share;
-use super::session::Session;
+use super::limit::LatencyLimit;
+use super::load_options::LoadOptions;
+use super::quantity::Fraction;
+use super::session::BenchSession;
 use crate::exit;
 use crate::load::Outcome;
 use crate::load::clock::wall_ms;
 use crate::load::plan::Pace;
-use crate::report::curve::{Bound, CURVE_SCHEMA_VERSION, CurveDocument, CurveKind, CurvePoint, Found};
+use crate::report::curve::{
+    CURVE_SCHEMA_VERSION, CurveDocument, CurveKind, CurvePoint, LimitingFactor, SearchResult,
+};
 use crate::report::data::CheckVerdict;
-use crate::report::json::Document;
-use crate::report::quantile::{P99, Rung, is_carried};
-use crate::report::validity::{self, Rest};
+use crate::report::json::RunReport;
+use crate::report::quantile::{P99, PercentileSpec, is_carried};
+use crate::report::validity::{self, InvalidRunAdvice};
 use crate::report::{Run, curve, terminal, units};
 
 /// The most rates of one sweep.
@@ -35,7 +37,7 @@ const POINT_WARM_UP: Duration = Duration::from_secs(3);
 const STEPS: usize = 12;
 
 /// The percentile of a search that names no limit.
-const OMB_LIMIT: Rung = P99;
+const OMB_LIMIT: PercentileSpec = P99;
 
 /// `ringlog bench search`
 #[derive(clap::Args, Clone, Debug)]
@@ -45,10 +47,10 @@ pub struct SearchArgs {
     pub bench: BenchArgs,
     /// Latency limit, from scheduled send to acknowledgement, at p50, p90, p99, p99.9 or p99.99
     #[arg(long, value_name = "PERCENTILE=TIME", default_value = "p99.9=10ms", help_heading = "Search")]
-    pub limit: Limit,
+    pub limit: LatencyLimit,
     /// Stop when the highest passing rate and the lowest failing rate differ by at most this fraction
     #[arg(long, value_name = "SHARE", default_value = "5%", help_heading = "Search")]
-    pub tolerance: Share,
+    pub tolerance: Fraction,
     /// Maximum number of rates to try
     #[arg(long, value_name = "N", default_value_t = STEPS, help_heading = "Search")]
     pub steps: usize,
@@ -77,7 +79,7 @@ pub struct CurveArgs {
         default_value = "10%,25%,50%,70%,80%,90%,95%",
         help_heading = "Curve"
     )]
-    pub shares: Vec<Share>,
+    pub shares: Vec<Fraction>,
 }
 
 /// Searches the highest rate that keeps the limit; returns the exit code.
@@ -86,7 +88,7 @@ pub struct CurveArgs {
 /// Whatever kept a load from starting, or a report from being written.
 pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
     if args.tolerance.0 <= 0.0 || !(1..=POINTS_MAX).contains(&args.steps) {
-        bail!(exit::Usage::new(format!(
+        bail!(exit::UsageError::new(format!(
             "--tolerance must be above 0 % and --steps between 1 and {POINTS_MAX}"
         )));
     }
@@ -100,12 +102,12 @@ pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
 /// # Errors
 /// As [`search`].
 pub fn search_for(args: &BenchArgs) -> anyhow::Result<u8> {
-    let limit = Limit { rung: OMB_LIMIT, us: 1e6 };
+    let limit = LatencyLimit { rung: OMB_LIMIT, us: 1e6 };
     eprintln!(
         "note    producerRate 0: searching for the highest rate with {limit}; use `ringlog bench search` \
          to set another limit"
     );
-    search(&SearchArgs { bench: args.clone(), limit, tolerance: Share(0.05), steps: STEPS })
+    search(&SearchArgs { bench: args.clone(), limit, tolerance: Fraction(0.05), steps: STEPS })
 }
 
 /// Measures latency at each rate; returns the exit code.
@@ -115,7 +117,7 @@ pub fn search_for(args: &BenchArgs) -> anyhow::Result<u8> {
 pub fn curve(args: &CurveArgs) -> anyhow::Result<u8> {
     let asked = if args.rates.is_empty() { args.shares.len() } else { args.rates.len() };
     if !(1..=POINTS_MAX).contains(&asked) {
-        bail!(exit::Usage::new(format!("a curve needs between 1 and {POINTS_MAX} rates")));
+        bail!(exit::UsageError::new(format!("a curve needs between 1 and {POINTS_MAX} rates")));
     }
     let mut sweep = Sweep::open(&args.bench, CurveKind::Curve, None)?;
     let result = sweep.walk(args);
@@ -123,33 +125,35 @@ pub fn curve(args: &CurveArgs) -> anyhow::Result<u8> {
 }
 
 struct Sweep {
-    session: Session,
-    knobs: Knobs,
+    session: BenchSession,
+    knobs: LoadOptions,
     json: bool,
-    limit: Option<Limit>,
+    limit: Option<LatencyLimit>,
     document: Option<CurveDocument>,
     kind: CurveKind,
     points: Vec<CurvePoint>,
     max_records_per_s: Option<f64>,
-    found: Option<Found>,
+    found: Option<SearchResult>,
     /// What the last rate left that did not count.
-    rest: Option<Rest>,
+    rest: Option<InvalidRunAdvice>,
     interrupted: bool,
     started_unix_ms: u64,
 }
 
 impl Sweep {
-    fn open(args: &BenchArgs, kind: CurveKind, limit: Option<Limit>) -> anyhow::Result<Sweep> {
-        let mut session = Session::open(args)?;
+    fn open(args: &BenchArgs, kind: CurveKind, limit: Option<LatencyLimit>) -> anyhow::Result<Sweep> {
+        let mut session = BenchSession::open(args)?;
         let mut knobs = args.knobs.clone();
         session.default_times(&mut knobs, POINT_WINDOW, POINT_WARM_UP);
         // The disk must hold the largest of them; a topic goes before the next one comes.
         let largest = session.settle(&at(&knobs, Rate::OfMax(1.0)), None)?;
         if !largest.plan.mode.produces() {
-            bail!(exit::Usage::new("search and curve vary the produce rate; use --mode both or produce"));
+            bail!(exit::UsageError::new(
+                "search and curve vary the produce rate; use --mode both or produce"
+            ));
         }
         if largest.kill_one {
-            bail!(exit::Usage::new(
+            bail!(exit::UsageError::new(
                 "--kill-one applies to a single run, because later runs would have fewer brokers; drop it"
             ));
         }
@@ -213,7 +217,7 @@ impl Sweep {
     }
 
     /// All but what only the end knows.
-    fn describe(&self, run: &Document) -> CurveDocument {
+    fn describe(&self, run: &RunReport) -> CurveDocument {
         CurveDocument {
             schema_version: CURVE_SCHEMA_VERSION,
             kind: self.kind,
@@ -221,12 +225,12 @@ impl Sweep {
             tool_version: run.tool_version.clone(),
             workload: run.workload.clone(),
             started_unix_ms: self.started_unix_ms,
-            command_line: super::words::as_typed(),
+            command_line: super::describe::as_typed(),
             durability: run.durability.clone(),
             broker: run.broker.clone(),
             machine: run.machine.clone(),
             max_records_per_s: self.max_records_per_s,
-            limit: self.limit.map(Limit::facts),
+            limit: self.limit.map(LatencyLimit::facts),
             found: None,
             partial: false,
             points: Vec::new(),
@@ -289,7 +293,7 @@ impl Sweep {
             }
             result?;
             stopped.context("cleanup failed after the last run")?;
-            let data = document.points.iter().any(|p| p.stopped_by == Some(Bound::Data));
+            let data = document.points.iter().any(|p| p.stopped_by == Some(LimitingFactor::Data));
             let none = document.found.as_ref().is_some_and(|found| found.records_per_s == 0.0);
             return Ok(match () {
                 () if data => exit::DATA_CHECK,
@@ -312,26 +316,26 @@ enum Rate {
 }
 
 /// The knobs with this rate and no other.
-fn at(knobs: &Knobs, rate: Rate) -> Knobs {
+fn at(knobs: &LoadOptions, rate: Rate) -> LoadOptions {
     let mut knobs = knobs.clone().unpaced();
     match rate {
         Rate::Records(records_per_s) => knobs.rate = Some(records_per_s),
-        Rate::OfMax(share) => knobs.rate_of_max = Some(Share(share)),
+        Rate::OfMax(share) => knobs.rate_of_max = Some(Fraction(share)),
     }
     knobs
 }
 
 /// What a run broke on, if it did not hold.
-fn bound(run: &Run, outcome: &Outcome, limit: Option<Limit>) -> Option<Bound> {
+fn bound(run: &Run, outcome: &Outcome, limit: Option<LatencyLimit>) -> Option<LimitingFactor> {
     let seen = &run.document.validity;
     if run.document.check.verdict == CheckVerdict::Failed {
-        return Some(Bound::Data);
+        return Some(LimitingFactor::Data);
     }
     if validity::is_late(seen.late_share) {
-        return Some(Bound::Generator);
+        return Some(LimitingFactor::Generator);
     }
     if !outcome.errors.is_empty() || outcome.unanswered > 0 || outcome.failure.is_some() {
-        return Some(Bound::Refused);
+        return Some(LimitingFactor::Refused);
     }
     let whole = run.latency.produce_response.as_ref();
     let kept = match (limit, whole) {
@@ -348,27 +352,29 @@ fn bound(run: &Run, outcome: &Outcome, limit: Option<Limit>) -> Option<Bound> {
             });
             [whole, &first, &second].into_iter().try_for_each(|histogram| limit.judge(histogram))
         }
-        (Some(_), None) => Err(Bound::Samples),
+        (Some(_), None) => Err(LimitingFactor::Samples),
     };
     // What was taken makes a broker slower, never faster: a rate that held, held.
     let taken = validity::is_taken(seen.steal_share.unwrap_or(0.0));
     match kept {
         // A queue that grows breaks both; that the broker cannot keep up says more.
-        _ if !validity::kept_up(seen.achieved_share) => Some(if taken { Bound::Host } else { Bound::Rate }),
-        Err(Bound::Latency) if taken => Some(Bound::Host),
+        _ if !validity::kept_up(seen.achieved_share) => {
+            Some(if taken { LimitingFactor::Host } else { LimitingFactor::Rate })
+        }
+        Err(LimitingFactor::Latency) if taken => Some(LimitingFactor::Host),
         Err(bound) => Some(bound),
         Ok(()) => None,
     }
 }
 
-impl Limit {
+impl LatencyLimit {
     /// Whether the percentile keeps the limit, or why not. Percentiles of few samples are not judged but in the whole.
-    fn judge(self, histogram: &Histogram<u64>) -> Result<(), Bound> {
+    fn judge(self, histogram: &Histogram<u64>) -> Result<(), LimitingFactor> {
         if !is_carried(histogram.len(), self.rung.one_in) {
-            return Err(Bound::Samples);
+            return Err(LimitingFactor::Samples);
         }
         if histogram.value_at_quantile(self.rung.quantile) as f64 / 1e3 > self.us {
-            return Err(Bound::Latency);
+            return Err(LimitingFactor::Latency);
         }
         Ok(())
     }
@@ -376,7 +382,8 @@ impl Limit {
 
 /// Whether nothing has held, and each time for a reason that is none of the broker's: other rates would go the same way.
 fn is_futile(points: &[CurvePoint]) -> bool {
-    let disturbed = |p: &CurvePoint| matches!(p.stopped_by, Some(Bound::Host | Bound::Generator));
+    let disturbed =
+        |p: &CurvePoint| matches!(p.stopped_by, Some(LimitingFactor::Host | LimitingFactor::Generator));
     points.len() >= 2 && points.iter().all(disturbed)
 }
 
@@ -393,12 +400,12 @@ fn next_rate(points: &[CurvePoint], max: f64, tolerance: f64) -> Option<f64> {
     let (best, broken) = bracket(points);
     let low = best.map_or(0.0, |p| p.records_per_s);
     let high = broken.map_or(max, |p| p.records_per_s);
-    let samples = broken.is_some_and(|p| p.stopped_by == Some(Bound::Samples));
+    let samples = broken.is_some_and(|p| p.stopped_by == Some(LimitingFactor::Samples));
     let next = f64::midpoint(low, high);
     (!samples && high - low > tolerance * high && next >= 1.0).then_some(next)
 }
 
-fn found(points: &[CurvePoint], max: f64, limit: Limit) -> Found {
+fn found(points: &[CurvePoint], max: f64, limit: LatencyLimit) -> SearchResult {
     let (best, broken) = bracket(points);
     let records_per_s = best.map_or(0.0, |p| p.records_per_s);
     let rate = |records_per_s: f64| units::grouped(records_per_s.round() as u64);
@@ -418,7 +425,7 @@ fn found(points: &[CurvePoint], max: f64, limit: Limit) -> Found {
     } else {
         end
     };
-    Found {
+    SearchResult {
         records_per_s,
         mb_per_s: best.map_or(0.0, |p| p.mb_per_s),
         next_records_per_s: broken.map(|p| p.records_per_s),
@@ -464,7 +471,7 @@ fn print(document: &CurveDocument, file: &Path) {
 mod tests {
     use super::*;
 
-    fn point(records_per_s: f64, stopped_by: Option<Bound>) -> CurvePoint {
+    fn point(records_per_s: f64, stopped_by: Option<LimitingFactor>) -> CurvePoint {
         CurvePoint {
             records_per_s,
             achieved_records_per_s: records_per_s,
@@ -481,11 +488,11 @@ mod tests {
     }
 
     /// Searches a broker that keeps the limit up to `true_rate` and reaches 100,000 in a closed loop.
-    fn search(true_rate: f64, tolerance: f64) -> (Vec<CurvePoint>, Found) {
+    fn search(true_rate: f64, tolerance: f64) -> (Vec<CurvePoint>, SearchResult) {
         let mut points = Vec::new();
         let mut next = Some(50_000.0);
         while let Some(rate) = next.filter(|_| points.len() < POINTS_MAX) {
-            points.push(point(rate, (rate > true_rate).then_some(Bound::Latency)));
+            points.push(point(rate, (rate > true_rate).then_some(LimitingFactor::Latency)));
             next = next_rate(&points, 100_000.0, tolerance);
         }
         let found = found(&points, 100_000.0, "p99=1ms".parse().expect("a limit"));
@@ -497,7 +504,7 @@ mod tests {
         for true_rate in [700.0, 31_000.0, 50_000.0, 77_777.0] {
             let (points, found) = search(true_rate, 0.05);
             assert!(found.records_per_s <= true_rate && found.records_per_s > true_rate * 0.94, "{found:?}");
-            assert_eq!(found.stopped_by, Some(Bound::Latency));
+            assert_eq!(found.stopped_by, Some(LimitingFactor::Latency));
             assert!(points.len() <= 13, "{} rates", points.len());
         }
     }
@@ -517,18 +524,19 @@ mod tests {
 
     #[test]
     fn a_search_whose_machine_is_disturbed_ends_after_its_second_rate() {
-        let host = |rate| point(rate, Some(Bound::Host));
+        let host = |rate| point(rate, Some(LimitingFactor::Host));
         assert!(!is_futile(&[host(50_000.0)]));
-        assert!(is_futile(&[host(50_000.0), point(25_000.0, Some(Bound::Generator))]));
+        assert!(is_futile(&[host(50_000.0), point(25_000.0, Some(LimitingFactor::Generator))]));
         assert!(!is_futile(&[host(50_000.0), point(25_000.0, None)]), "one has held");
-        assert!(!is_futile(&[host(50_000.0), point(25_000.0, Some(Bound::Latency))]));
+        assert!(!is_futile(&[host(50_000.0), point(25_000.0, Some(LimitingFactor::Latency))]));
         let found = found(&[host(50_000.0), host(25_000.0)], 100_000.0, "p99=1ms".parse().expect("a limit"));
         assert!(found.sentence.contains("ended early"), "{}", found.sentence);
     }
 
     #[test]
     fn too_few_samples_end_a_search_for_fewer_records_have_fewer() {
-        let points = [point(50_000.0, Some(Bound::Latency)), point(25_000.0, Some(Bound::Samples))];
+        let points =
+            [point(50_000.0, Some(LimitingFactor::Latency)), point(25_000.0, Some(LimitingFactor::Samples))];
         assert_eq!(next_rate(&points, 100_000.0, 0.05), None);
     }
 }

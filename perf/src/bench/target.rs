@@ -6,21 +6,21 @@ use anyhow::{Context, bail};
 use wire::ErrorCode;
 
 use super::BenchArgs;
-use super::child::{self, Broker, all_ready, version_of};
-use super::marks::Marking;
-use super::settle::Settled;
-use super::stages::{self, Look};
-use super::{around, cluster, disk};
-use crate::exit::{Usage, sentence};
+use super::broker_events::BrokerEventSampler;
+use super::child::{self, BrokerProcess, all_ready, version_of};
+use super::resolve::ResolvedLoad;
+use super::stages::{self, BrokerMetricsSnapshot};
+use super::{cluster, disk, run_floors};
+use crate::default_dirs::create_unique_dir;
+use crate::exit::{UsageError, sentence};
 use crate::load::client::{Client, ClientError};
 use crate::load::cpus::usable_cpus;
 use crate::load::null::NullBroker;
 use crate::load::plan::Plan;
 use crate::load::setup::{delete_topic, topic_configs};
-use crate::places::create_unique_dir;
 use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode};
 use crate::report::folder;
-use crate::scratch::{self, Scratch};
+use crate::scratch::{self, ScratchDir};
 use crate::security::certificate::Certificate;
 
 /// A broker under load.
@@ -37,7 +37,7 @@ pub(super) enum Target {
 /// A broker of our own and its data.
 #[derive(Debug)]
 pub(super) struct Node {
-    broker: Broker,
+    broker: BrokerProcess,
     data: DataDir,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Node {
 struct DataDir {
     path: PathBuf,
     /// `None` with `--keep-data`.
-    scratch: Option<Scratch>,
+    scratch: Option<ScratchDir>,
 }
 
 impl Drop for DataDir {
@@ -63,18 +63,18 @@ impl Target {
     /// Makes brokers ready that can take this load. `run_id` names their data if they are kept.
     pub(super) fn start(
         args: &BenchArgs,
-        settled: &Settled,
+        settled: &ResolvedLoad,
         certificate: Option<&Certificate>,
         run_id: &str,
         out: &Path,
     ) -> anyhow::Result<Target> {
-        let Settled { plan, nodes, .. } = settled;
+        let ResolvedLoad { plan, nodes, .. } = settled;
         if !args.brokers.is_empty() {
             let (pid, name) = (args.broker_pid, args.broker_name.clone());
             return Ok(Target::Foreign { pid, name, flushes: args.broker_flushes });
         }
         if args.null {
-            let null = NullBroker::launch(around::null_options(plan, around::cores(args, plan)))
+            let null = NullBroker::launch(run_floors::null_options(plan, run_floors::cores(args, plan)))
                 .context("cannot start the null broker")?;
             return Ok(Target::Null(null));
         }
@@ -87,7 +87,7 @@ impl Target {
         };
         let name = match &args.broker_binary {
             None => format!("ringlog {}", env!("CARGO_PKG_VERSION")),
-            Some(exe) => version_of(exe).map_err(Usage::because)?,
+            Some(exe) => version_of(exe).map_err(UsageError::because)?,
         };
         let cpus = cluster::cpus(*nodes, &usable_cpus(), plan.core);
         // In this order a broker that was started ends before its data go, should the next one fail.
@@ -99,7 +99,7 @@ impl Target {
                 let path = create_unique_dir(&args.data.join(format!("{run_id}{number}")));
                 path.map(|path| DataDir { path, scratch: None })
             } else {
-                let scratch = Scratch::new(&ours, &format!("own{number}"));
+                let scratch = ScratchDir::new(&ours, &format!("own{number}"));
                 scratch.map(|scratch| DataDir { path: scratch.path().to_path_buf(), scratch: Some(scratch) })
             };
             let data =
@@ -113,8 +113,8 @@ impl Target {
                 None => cpu.to_string(),
             };
             let sets = [&more[..], &args.set[..]].concat();
-            let log = folder::claim(out, &format!("broker{number}.log")).map_err(Usage::because)?;
-            starting.push(Broker::launch(&exe, &data.path, &cores, &sets, certificate, &log)?);
+            let log = folder::claim(out, &format!("broker{number}.log")).map_err(UsageError::because)?;
+            starting.push(BrokerProcess::launch(&exe, &data.path, &cores, &sets, certificate, &log)?);
             places.push(data);
         }
         let brokers = all_ready(starting)?.into_iter();
@@ -143,27 +143,27 @@ impl Target {
     }
 
     /// What it used so far; `None` if nobody can see it. One that was killed keeps its account until it is stopped.
-    pub(super) fn usage(&self) -> Option<child::Usage> {
+    pub(super) fn usage(&self) -> Option<child::ResourceUsage> {
         let pids = self.pids();
-        (!pids.is_empty()).then(|| pids.into_iter().map(child::Usage::of).sum())
+        (!pids.is_empty()).then(|| pids.into_iter().map(child::ResourceUsage::of).sum())
     }
 
     /// The broker of our own, if it is alone: clocks of several do not add up.
-    fn alone(&self) -> Option<&Broker> {
+    fn alone(&self) -> Option<&BrokerProcess> {
         let Target::Own { nodes, .. } = self else { return None };
         let [Node { broker, .. }] = &nodes[..] else { return None };
         Some(broker)
     }
 
     /// What its own clocks say so far; `None` of a broker that is not ours, or does not answer.
-    pub(super) fn look(&self) -> Option<Look> {
+    pub(super) fn look(&self) -> Option<BrokerMetricsSnapshot> {
         let admin = self.alone()?.admin.as_deref()?;
         stages::look(admin).inspect_err(|e| eprintln!("ringlog: {}", sentence(e))).ok()
     }
 
     /// Watches what it does from now on; `None` of a broker that has no counters of ours.
-    pub(super) fn mark(&self) -> Option<Marking> {
-        Marking::start(self.alone()?.admin.as_deref()?)
+    pub(super) fn mark(&self) -> Option<BrokerEventSampler> {
+        BrokerEventSampler::start(self.alone()?.admin.as_deref()?)
     }
 
     /// Ends a broker of our own at once, as a crash does.
@@ -188,7 +188,7 @@ impl Target {
                 let ready = nodes.iter().map(|node| node.broker.ready).max();
                 BrokerFacts {
                     name: name.clone(),
-                    pid: self.alone().map(Broker::pid),
+                    pid: self.alone().map(BrokerProcess::pid),
                     cores,
                     buffers: buffers(nodes),
                     ready_ms: ready.map(|ready| ready.as_secs_f64() * 1e3),

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::{Args, Command};
 
-use super::knobs::{Knobs, PACES};
+use super::load_options::{LoadOptions, PACES};
 use super::{BenchArgs, builtin, omb};
-use crate::exit::Usage;
+use crate::exit::UsageError;
 use crate::text;
 
 /// The longest file that is read.
@@ -22,15 +22,15 @@ const ALIKE: f64 = 0.75;
 /// Reads a workload file.
 ///
 /// # Errors
-/// What is wrong with it, as a sentence for the user ([`Usage`]).
-pub fn read(path: &Path) -> anyhow::Result<Knobs> {
+/// What is wrong with it, as a sentence for the user ([`UsageError`]).
+pub fn read(path: &Path) -> anyhow::Result<LoadOptions> {
     let text = match builtin::workload(path) {
         Some((_, text)) if !path.exists() => text.to_string(),
         None if !path.exists() => return Err(unknown(path).into()),
-        _ => text::read(path, FILE_BYTES_MAX).context("workload").map_err(Usage::because)?,
+        _ => text::read(path, FILE_BYTES_MAX).context("workload").map_err(UsageError::because)?,
     };
     let mut knobs =
-        parse(&text).with_context(|| format!("workload {}", path.display())).map_err(Usage::because)?;
+        parse(&text).with_context(|| format!("workload {}", path.display())).map_err(UsageError::because)?;
     if knobs.name.is_none() {
         knobs.name = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
     }
@@ -38,11 +38,11 @@ pub fn read(path: &Path) -> anyhow::Result<Knobs> {
 }
 
 /// Neither a file nor one of ours.
-pub(super) fn unknown(path: &Path) -> Usage {
+pub(super) fn unknown(path: &Path) -> UsageError {
     let name = path.to_string_lossy();
     let near = nearest(&name, builtin::workloads().map(|(known, _)| known));
     let meant = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-    Usage::new(format!(
+    UsageError::new(format!(
         "cannot read workload {name}: no such file or built-in workload{meant} (`ringlog bench \
          workloads` lists them)"
     ))
@@ -73,16 +73,17 @@ pub(super) fn print(args: &WorkloadsArgs) -> anyhow::Result<()> {
 }
 
 /// Reads the workload of a bench, whichever kind of file it is, and says what was read otherwise than written.
-pub(super) fn of(args: &BenchArgs) -> anyhow::Result<Knobs> {
+pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
     match (&args.workload, &args.driver) {
-        (None, _) => Ok(Knobs::default()),
+        (None, _) => Ok(LoadOptions::default()),
         (Some(path), driver) if omb::is_omb(path) => {
-            let omb = omb::read(path, driver.as_deref(), args.brokers.is_empty()).map_err(Usage::because)?;
+            let omb =
+                omb::read(path, driver.as_deref(), args.brokers.is_empty()).map_err(UsageError::because)?;
             omb.notes.iter().for_each(|note| eprintln!("note    {note}"));
             Ok(omb.knobs)
         }
         (Some(_), Some(driver)) => {
-            bail!(Usage::new(format!(
+            bail!(UsageError::new(format!(
                 "driver {} requires an OpenMessaging Benchmark workload (YAML)",
                 driver.display()
             )))
@@ -95,12 +96,13 @@ pub(super) fn of(args: &BenchArgs) -> anyhow::Result<Knobs> {
 pub(super) fn asks_for_search(args: &BenchArgs) -> anyhow::Result<bool> {
     let Some(path) = args.workload.as_deref().filter(|path| omb::is_omb(path)) else { return Ok(false) };
     let paced = args.knobs.is_paced() || args.knobs.depth.is_some();
-    let omb = omb::read(path, args.driver.as_deref(), args.brokers.is_empty()).map_err(Usage::because)?;
+    let omb =
+        omb::read(path, args.driver.as_deref(), args.brokers.is_empty()).map_err(UsageError::because)?;
     Ok(omb.search && !paced)
 }
 
 /// Reads the text of a workload file.
-pub fn parse(text: &str) -> anyhow::Result<Knobs> {
+pub fn parse(text: &str) -> anyhow::Result<LoadOptions> {
     let table: toml::Table = text.parse()?;
     let known = keys();
     if let Some(key) = table.keys().find(|key| !known.contains(key)) {
@@ -119,7 +121,7 @@ pub fn parse(text: &str) -> anyhow::Result<Knobs> {
 /// Every key that a workload file may have.
 #[must_use]
 pub fn keys() -> Vec<String> {
-    let command = Knobs::augment_args(Command::new("workload"));
+    let command = LoadOptions::augment_args(Command::new("workload"));
     let flags = command.get_arguments().flat_map(|arg| {
         let others = arg.get_visible_aliases().unwrap_or_default();
         arg.get_long().into_iter().chain(others.into_iter().filter(|alias| *alias == "disk-budget"))

@@ -20,9 +20,9 @@
 //! - Every excluded run or pair is reported.
 //! - Resampling uses a fixed seed, so the same runs always give the same verdict.
 
-pub mod compared;
-pub mod figure;
-pub mod likeness;
+pub mod comparability;
+pub mod metric;
+pub mod metric_comparison;
 pub mod noise;
 pub mod runs;
 pub mod stats;
@@ -32,13 +32,13 @@ pub mod verdict;
 
 use std::path::{Path, PathBuf};
 
-use figure::METRICS;
-use runs::Side;
-use verdict::{Choices, ComparisonDocument};
+use metric::METRICS;
+use runs::RunSet;
+use verdict::{ComparisonDocument, VerdictOptions};
 
 /// What a comparison is asked for.
 #[derive(Debug, Clone, Default)]
-pub struct Question {
+pub struct CompareOptions {
     /// Metrics that decide; empty means `throughput` and `produce_p99`, or their reading counterparts for runs that only read.
     pub metrics: Vec<String>,
     /// Compare although the runs are unlike.
@@ -51,7 +51,7 @@ pub struct Question {
 
 /// Why two sides are not compared.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum CompareError {
     /// The runs answer different questions.
     #[error("these runs cannot be compared: {}; use --force to compare them anyway", .0.join("; "))]
     Unlike(Vec<String>),
@@ -74,25 +74,25 @@ const PRIMARY_OF_READS: [&str; 2] = ["throughput_read", "fetch_p99"];
 /// Compares two sides that have been read. Floors are looked for in `stores`.
 ///
 /// # Errors
-/// A [`Refusal`], or a noise file that cannot be read.
+/// A [`CompareError`], or a noise file that cannot be read.
 pub fn answer(
-    a: &Side,
-    b: &Side,
+    a: &RunSet,
+    b: &RunSet,
     stores: &[PathBuf],
-    question: Question,
+    question: CompareOptions,
 ) -> anyhow::Result<ComparisonDocument> {
     check_metrics(&question.metrics)?;
     let all: Vec<_> = a.runs.iter().chain(&b.runs).collect();
-    let broken = likeness::broken(&all);
+    let broken = comparability::broken(&all);
     if !broken.is_empty() && !question.force {
-        return Err(Refusal::Broken(broken.into_iter().map(str::to_string).collect()).into());
+        return Err(CompareError::Broken(broken.into_iter().map(str::to_string).collect()).into());
     }
-    let unlike = likeness::unlike(&all);
+    let unlike = comparability::unlike(&all);
     if !unlike.is_empty() && !question.force && !question.deliberate {
-        return Err(Refusal::Unlike(unlike).into());
+        return Err(CompareError::Unlike(unlike).into());
     }
     let warnings = if question.deliberate {
-        likeness::unlike_durability(&all).into_iter().collect()
+        comparability::unlike_durability(&all).into_iter().collect()
     } else {
         unlike.iter().map(|why| format!("compared with --force although {why}")).collect()
     };
@@ -100,7 +100,12 @@ pub fn answer(
     let file = noise::read_all(stores, &first.machine.hardware_id)?;
     let noise = noise::chosen(file.as_ref(), first);
     let primary = if question.metrics.is_empty() { default_metrics(a) } else { question.metrics };
-    Ok(verdict::compare(a, b, noise, Choices { primary, warnings, command_line: question.command_line }))
+    Ok(verdict::compare(
+        a,
+        b,
+        noise,
+        VerdictOptions { primary, warnings, command_line: question.command_line },
+    ))
 }
 
 /// What may be asked for.
@@ -111,10 +116,10 @@ fn names() -> Vec<&'static str> {
 /// Whether these metrics exist.
 ///
 /// # Errors
-/// [`Refusal::NoMetric`].
-pub fn check_metrics(names: &[String]) -> Result<(), Refusal> {
+/// [`CompareError::NoMetric`].
+pub fn check_metrics(names: &[String]) -> Result<(), CompareError> {
     match names.iter().find(|name| !self::names().contains(&name.as_str())) {
-        Some(name) => Err(Refusal::NoMetric { name: name.clone() }),
+        Some(name) => Err(CompareError::NoMetric { name: name.clone() }),
         None => Ok(()),
     }
 }
@@ -124,10 +129,10 @@ pub fn check_metrics(names: &[String]) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// Runs that are unlike or too few, or a file that cannot be written.
-pub fn keep_noise(side: &Side, store: &Path, disturbed: bool) -> anyhow::Result<String> {
-    let unlike = likeness::unlike(&side.runs.iter().collect::<Vec<_>>());
+pub fn keep_noise(side: &RunSet, store: &Path, disturbed: bool) -> anyhow::Result<String> {
+    let unlike = comparability::unlike(&side.runs.iter().collect::<Vec<_>>());
     if !unlike.is_empty() {
-        return Err(Refusal::Unlike(unlike).into());
+        return Err(CompareError::Unlike(unlike).into());
     }
     let entry = noise::measured(side, disturbed)?;
     let mut text = text::noise(&entry);
@@ -136,7 +141,7 @@ pub fn keep_noise(side: &Side, store: &Path, disturbed: bool) -> anyhow::Result<
     Ok(text)
 }
 
-fn default_metrics(a: &Side) -> Vec<String> {
+fn default_metrics(a: &RunSet) -> Vec<String> {
     let produces = a.runs.iter().any(|run| run.latency.produce_response.is_some());
     let names = if produces { PRIMARY } else { PRIMARY_OF_READS };
     names.map(str::to_string).to_vec()

@@ -22,11 +22,11 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::figure::{METRICS, report};
-use super::runs::Side;
+use super::metric::{METRICS, report};
+use super::runs::RunSet;
 use super::stats::{self, PAIRS_MIN};
 use crate::report::data::{Arrivals, Verdict};
-use crate::report::json::Document;
+use crate::report::json::RunReport;
 use crate::report::validity;
 
 /// Version of the file.
@@ -54,7 +54,7 @@ pub struct NoiseEntry {
     pub durability: String,
     /// Whether it had a rate to keep.
     #[serde(default)]
-    pub shape: Shape,
+    pub shape: LoadShape,
     /// Start of the last run, milliseconds since the epoch.
     pub measured_unix_ms: u64,
     /// Runs behind it.
@@ -78,7 +78,7 @@ impl NoiseEntry {
 /// throughput is what varies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Shape {
+pub enum LoadShape {
     /// An open loop.
     #[default]
     Planned,
@@ -86,12 +86,12 @@ pub enum Shape {
     Saturated,
 }
 
-impl Shape {
+impl LoadShape {
     /// That of a run.
-    pub fn of(document: &Document) -> Shape {
+    pub fn of(document: &RunReport) -> LoadShape {
         match document.load.arrivals {
-            Arrivals::Closed { .. } => Shape::Saturated,
-            Arrivals::Fixed { .. } | Arrivals::Poisson { .. } => Shape::Planned,
+            Arrivals::Closed { .. } => LoadShape::Saturated,
+            Arrivals::Fixed { .. } | Arrivals::Poisson { .. } => LoadShape::Planned,
         }
     }
 
@@ -204,7 +204,7 @@ impl NoiseFile {
 }
 
 /// The floors for a load: its own, else the largest of each metric over the machine's loads of its shape, else over all.
-pub fn chosen(file: Option<&NoiseFile>, document: &Document) -> Noise {
+pub fn chosen(file: Option<&NoiseFile>, document: &RunReport) -> Noise {
     let (workload, durability) = (&document.workload, &document.durability.label);
     let Some(file) = file.filter(|file| !file.entries.is_empty()) else {
         return Noise {
@@ -220,7 +220,7 @@ pub fn chosen(file: Option<&NoiseFile>, document: &Document) -> Noise {
         let source = format!("{} identical runs of this workload{disturbed}", own.runs);
         return Noise { source, floors: own.floors.clone() };
     }
-    let shape = Shape::of(document);
+    let shape = LoadShape::of(document);
     let alike: Vec<&NoiseEntry> = file.entries.iter().filter(|entry| entry.shape == shape).collect();
     let (like, entries) = match alike.len() {
         0 => (format!("none {}", shape.word()), file.entries.iter().collect()),
@@ -239,7 +239,7 @@ pub fn chosen(file: Option<&NoiseFile>, document: &Document) -> Noise {
 }
 
 /// Whether a run counts for a noise floor; `disturbed`: also one whose host took CPU time, and nothing else is wrong.
-pub fn counts(document: &Document, disturbed: bool) -> bool {
+pub fn counts(document: &RunReport, disturbed: bool) -> bool {
     document.verdict == Verdict::Valid || (disturbed && validity::is_only_taken(document))
 }
 
@@ -247,8 +247,8 @@ pub fn counts(document: &Document, disturbed: bool) -> bool {
 ///
 /// # Errors
 /// Fewer than twice [`PAIRS_MIN`] valid runs.
-pub fn measured(side: &Side, disturbed: bool) -> Result<NoiseEntry, NoiseError> {
-    let runs: Vec<&Document> =
+pub fn measured(side: &RunSet, disturbed: bool) -> Result<NoiseEntry, NoiseError> {
+    let runs: Vec<&RunReport> =
         side.runs.iter().map(|run| &run.document).filter(|run| counts(run, disturbed)).collect();
     let reports: Vec<Value> = runs.iter().map(|run| report(run)).collect();
     let (pairs, _) = reports.as_chunks::<2>();
@@ -266,7 +266,7 @@ pub fn measured(side: &Side, disturbed: bool) -> Result<NoiseEntry, NoiseError> 
     Ok(NoiseEntry {
         workload: last.workload.clone(),
         durability: last.durability.label.clone(),
-        shape: Shape::of(last),
+        shape: LoadShape::of(last),
         measured_unix_ms: last.started_unix_ms,
         runs: runs.len(),
         disturbed: runs.iter().filter(|run| run.verdict != Verdict::Valid).count(),
@@ -300,7 +300,7 @@ mod tests {
     use super::*;
     use crate::report::sample;
 
-    fn entry(workload: &str, shape: Shape, throughput: f64) -> NoiseEntry {
+    fn entry(workload: &str, shape: LoadShape, throughput: f64) -> NoiseEntry {
         NoiseEntry {
             workload: workload.to_string(),
             durability: "flushed".to_string(),
@@ -313,7 +313,7 @@ mod tests {
         }
     }
 
-    fn floor(entries: Vec<NoiseEntry>, document: &Document) -> (f64, String) {
+    fn floor(entries: Vec<NoiseEntry>, document: &RunReport) -> (f64, String) {
         let hardware_id = document.machine.hardware_id.clone();
         let file = NoiseFile { schema_version: NOISE_SCHEMA_VERSION, hardware_id, entries };
         let noise = chosen(Some(&file), document);
@@ -325,7 +325,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let stores = [dir.path().join("user"), dir.path().join("perf/noise")];
         let kept = |store: &Path, workload: &str, measured_unix_ms: u64, share: f64| {
-            let entry = NoiseEntry { measured_unix_ms, ..entry(workload, Shape::Planned, share) };
+            let entry = NoiseEntry { measured_unix_ms, ..entry(workload, LoadShape::Planned, share) };
             keep(store, "ab", entry).expect("kept");
         };
         kept(&stores[0], "both", 2, 0.02);
@@ -346,14 +346,14 @@ mod tests {
         let planned = sample::run(7).document;
         let mut saturated = planned.clone();
         saturated.load.arrivals = Arrivals::Closed { depth: 5 };
-        let both = || vec![entry("a", Shape::Planned, 0.01), entry("b", Shape::Saturated, 0.08)];
+        let both = || vec![entry("a", LoadShape::Planned, 0.01), entry("b", LoadShape::Saturated, 0.08)];
         assert_eq!(floor(both(), &planned).0, 0.01);
         let (found, source) = floor(both(), &saturated);
         assert!(
             found == 0.08 && source.contains("saturated") && source.ends_with("of b"),
             "{found} {source}"
         );
-        let (found, source) = floor(vec![entry("a", Shape::Planned, 0.01)], &saturated);
+        let (found, source) = floor(vec![entry("a", LoadShape::Planned, 0.01)], &saturated);
         assert!(found == 0.01 && source.contains("none saturated"), "{found} {source}");
     }
 }

@@ -5,19 +5,19 @@ use std::path::{Path, PathBuf};
 
 use crate::report::Run;
 use crate::report::data::{Interval, LatencySet};
-use crate::report::run::{self, StoredError};
+use crate::report::run::{self, ReadRunError};
 
 /// Runs of one side that are read.
 pub const RUNS_MAX: usize = 1_000;
 
 /// The runs of one side in order of time, and all their samples merged.
 #[derive(Debug, Clone)]
-pub struct Side {
+pub struct RunSet {
     /// As the user named it.
     pub path: PathBuf,
     /// What was asked of it, where its runs were made for a comparison.
     pub label: Option<String>,
-    /// The runs; at least one. Their intervals are merged in [`Side::intervals`] and dropped here.
+    /// The runs; at least one. Their intervals are merged in [`RunSet::intervals`] and dropped here.
     pub runs: Vec<Run>,
     /// Their folders.
     pub dirs: Vec<PathBuf>,
@@ -29,10 +29,10 @@ pub struct Side {
 
 /// What keeps a folder from being a side.
 #[derive(Debug, thiserror::Error)]
-pub enum SideError {
+pub enum RunSetError {
     /// A run folder that cannot be read.
     #[error(transparent)]
-    Run(#[from] StoredError),
+    Run(#[from] ReadRunError),
     /// The folder cannot be listed.
     #[error("cannot list {}: {source}", path.display())]
     List {
@@ -58,11 +58,11 @@ pub enum SideError {
 }
 
 /// The run folders that `path` names: itself, or those right below it, sorted by name.
-pub fn folders(path: &Path) -> Result<Vec<PathBuf>, SideError> {
+pub fn folders(path: &Path) -> Result<Vec<PathBuf>, RunSetError> {
     if run::is_run(path) {
         return Ok(vec![path.to_path_buf()]);
     }
-    let failed = |source| SideError::List { path: path.to_path_buf(), source };
+    let failed = |source| RunSetError::List { path: path.to_path_buf(), source };
     let mut found = Vec::new();
     for entry in std::fs::read_dir(path).map_err(failed)? {
         let dir = entry.map_err(failed)?.path();
@@ -72,9 +72,9 @@ pub fn folders(path: &Path) -> Result<Vec<PathBuf>, SideError> {
     }
     found.sort();
     match found.len() {
-        0 => Err(SideError::NoRun { path: path.to_path_buf() }),
+        0 => Err(RunSetError::NoRun { path: path.to_path_buf() }),
         1..=RUNS_MAX => Ok(found),
-        found => Err(SideError::TooMany { path: path.to_path_buf(), found }),
+        found => Err(RunSetError::TooMany { path: path.to_path_buf(), found }),
     }
 }
 
@@ -82,7 +82,7 @@ pub fn folders(path: &Path) -> Result<Vec<PathBuf>, SideError> {
 ///
 /// # Errors
 /// No run, too many, or one that cannot be read.
-pub fn read(path: &Path) -> Result<Side, SideError> {
+pub fn read(path: &Path) -> Result<RunSet, RunSetError> {
     side_of(path, &folders(path)?)
 }
 
@@ -90,8 +90,8 @@ pub fn read(path: &Path) -> Result<Side, SideError> {
 ///
 /// # Errors
 /// A run that cannot be read.
-pub fn side_of(path: &Path, folders: &[PathBuf]) -> Result<Side, SideError> {
-    let mut side = Side {
+pub fn side_of(path: &Path, folders: &[PathBuf]) -> Result<RunSet, RunSetError> {
+    let mut side = RunSet {
         path: path.to_path_buf(),
         label: None,
         runs: Vec::new(),

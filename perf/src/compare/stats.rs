@@ -49,7 +49,7 @@ pub struct Comparison {
 /// Which way a figure improves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Better {
+pub enum BetterDirection {
     /// Throughput.
     Higher,
     /// Latency, CPU, memory.
@@ -103,7 +103,7 @@ impl Comparison {
 
     /// The word: a change counts only when the interval excludes 1 **and** the median lies beyond the
     /// machine's noise floor (0.03: ±3 %; 0 when none is known).
-    pub fn finding(&self, better: Better, noise_floor: f64) -> Finding {
+    pub fn finding(&self, better: BetterDirection, noise_floor: f64) -> Finding {
         if !self.is_enough() {
             return Finding::TooFewPairs;
         }
@@ -111,7 +111,7 @@ impl Comparison {
         if !excluded || self.median_ratio.ln().abs() <= log_of(noise_floor) {
             return Finding::NoChange;
         }
-        if (self.median_ratio > 1.0) == (better == Better::Higher) {
+        if (self.median_ratio > 1.0) == (better == BetterDirection::Higher) {
             Finding::Faster
         } else {
             Finding::Slower
@@ -239,7 +239,7 @@ mod tests {
         let found = (0..WORLDS)
             .filter(|world| {
                 let comparison = compared(&simulated(1_000 + world, n, 0.02, shift), FEW_DRAWS);
-                comparison.finding(Better::Higher, floor) != Finding::NoChange
+                comparison.finding(BetterDirection::Higher, floor) != Finding::NoChange
             })
             .count();
         found as f64 / WORLDS as f64
@@ -279,9 +279,13 @@ mod tests {
         assert!((comparison.median_ratio - 1.3).abs() < 1e-12);
         assert!((comparison.low - 1.1).abs() < 1e-12, "five pairs: the interval is their range");
         assert!((comparison.high - 1.5).abs() < 1e-12);
-        assert_eq!(comparison.finding(Better::Higher, 0.0), Finding::Faster);
-        assert_eq!(comparison.finding(Better::Lower, 0.0), Finding::Slower);
-        assert_eq!(comparison.finding(Better::Higher, 0.31), Finding::NoChange, "within the noise floor");
+        assert_eq!(comparison.finding(BetterDirection::Higher, 0.0), Finding::Faster);
+        assert_eq!(comparison.finding(BetterDirection::Lower, 0.0), Finding::Slower);
+        assert_eq!(
+            comparison.finding(BetterDirection::Higher, 0.31),
+            Finding::NoChange,
+            "within the noise floor"
+        );
         assert!((comparison.smallest_seen(0.0) - (1.3 / 1.1 - 1.0)).abs() < 1e-12);
         assert!((comparison.smallest_seen(0.5) - 0.5).abs() < 1e-12);
     }
@@ -289,9 +293,9 @@ mod tests {
     #[test]
     fn few_pairs_are_not_judged() {
         let comparison = pairs(&[(1.0, 2.0), (1.0, 3.0), (1.0, 2.5), (1.0, 2.0)]);
-        assert_eq!(comparison.finding(Better::Higher, 0.0), Finding::TooFewPairs);
+        assert_eq!(comparison.finding(BetterDirection::Higher, 0.0), Finding::TooFewPairs);
         assert!((comparison.low - 2.0).abs() < 1e-12 && (comparison.high - 3.0).abs() < 1e-12);
-        assert_eq!(pairs(&[]).finding(Better::Higher, 0.0), Finding::TooFewPairs);
+        assert_eq!(pairs(&[]).finding(BetterDirection::Higher, 0.0), Finding::TooFewPairs);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::compared::{Compared, Says};
+use super::metric_comparison::{MetricComparison, RatioKind};
 use crate::report::units;
 
 /// The machine's own noise, which nobody measured for another broker.
@@ -16,9 +16,9 @@ pub struct Table<'a> {
     /// What people call them.
     pub sides: [&'a str; 2],
     /// What the ratios say.
-    pub says: Says,
+    pub says: RatioKind,
     /// Its lines.
-    pub rows: &'a [Compared],
+    pub rows: &'a [MetricComparison],
 }
 
 impl Table<'_> {
@@ -27,8 +27,8 @@ impl Table<'_> {
         ["", a, b, self.says.head(), "95 % interval", "noise", "verdict"].map(str::to_string)
     }
 
-    fn cells(&self, row: &Compared) -> [String; 7] {
-        let Compared { comparison, .. } = row;
+    fn cells(&self, row: &MetricComparison) -> [String; 7] {
+        let MetricComparison { comparison, .. } = row;
         let interval = if comparison.is_enough() {
             format!("{} … {}", self.says.words(comparison.low), self.says.words(comparison.high))
         } else {
@@ -54,7 +54,7 @@ impl Table<'_> {
     pub fn text(&self, width: Option<usize>) -> (String, bool) {
         let mut rows: Vec<[String; 7]> =
             std::iter::once(self.heads()).chain(self.rows.iter().map(|row| self.cells(row))).collect();
-        let noise = (self.says == Says::TimesBetter).then_some(NOISE);
+        let noise = (self.says == RatioKind::TimesBetter).then_some(NOISE);
         let wide = aligned(&rows, |column| Some(column) != noise);
         let longest = wide.lines().map(|line| line.chars().count()).max().unwrap_or(0);
         if width.is_none_or(|width| longest <= width) {

@@ -2,12 +2,12 @@
 
 use std::fmt::Write;
 
-use super::compared::Says;
-use super::figure::METRICS;
+use super::metric::METRICS;
+use super::metric_comparison::RatioKind;
 use super::noise::NoiseEntry;
 use super::stats::Finding;
 use super::table::{Table, in_markdown};
-use super::verdict::{ComparisonDocument, Merged};
+use super::verdict::{ComparisonDocument, MergedLatencies};
 use crate::report::json::Percentiles;
 use crate::report::quantile::LADDER;
 use crate::report::terminal::Screen;
@@ -38,7 +38,7 @@ pub fn terminal(document: &ComparisonDocument, screen: Screen) -> String {
 }
 
 fn table(document: &ComparisonDocument) -> Table<'_> {
-    Table { sides: ["A", "B"], says: Says::Change, rows: &document.metrics }
+    Table { sides: ["A", "B"], says: RatioKind::Change, rows: &document.metrics }
 }
 
 /// A noise floor for a terminal.
@@ -134,7 +134,7 @@ pub fn verdict(document: &ComparisonDocument) -> String {
 
 /// Percentiles of all samples of a side, with how many there are.
 fn merged(out: &mut String, document: &ComparisonDocument) {
-    type Of = fn(&Merged) -> Option<&Percentiles>;
+    type Of = fn(&MergedLatencies) -> Option<&Percentiles>;
     let rows: [(&str, Of); 3] = [
         ("response", |m| m.response_us.as_ref()),
         ("service", |m| m.service_us.as_ref()),

@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::compared::Compared;
-use super::figure::{METRICS, report};
-use super::likeness::{self, Difference};
+use super::comparability::{self, Difference};
+use super::metric::{METRICS, report};
+use super::metric_comparison::MetricComparison;
 use super::noise::Noise;
-use super::runs::Side;
+use super::runs::RunSet;
 use super::stats::Finding;
 use crate::report::Run;
 use crate::report::data::Verdict;
@@ -40,7 +40,7 @@ pub struct ComparisonDocument {
     /// What the machine's own noise is taken to be.
     pub noise: Noise,
     /// One row per metric that both sides have.
-    pub metrics: Vec<Compared>,
+    pub metrics: Vec<MetricComparison>,
     /// The finding of the metrics declared up front, the worst first.
     pub finding: Finding,
     /// What a reader must know: invalid runs, left-out runs, forced comparisons.
@@ -66,12 +66,12 @@ pub struct SideDocument {
     /// Its runs in order of time.
     pub runs: Vec<String>,
     /// Percentiles of all runs' samples merged.
-    pub merged: Merged,
+    pub merged: MergedLatencies,
 }
 
 /// Merged percentiles of one side, microseconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Merged {
+pub struct MergedLatencies {
     /// Planned send to acknowledgement.
     pub response_us: Option<Percentiles>,
     /// Actual send to acknowledgement.
@@ -84,7 +84,7 @@ pub struct Merged {
 
 /// What the user chose.
 #[derive(Debug, Clone, Default)]
-pub struct Choices {
+pub struct VerdictOptions {
     /// Names of the metrics that decide; they exist.
     pub primary: Vec<String>,
     /// What a reader must know of how the runs came to be compared.
@@ -94,17 +94,17 @@ pub struct Choices {
 }
 
 /// Compares two sides, pair by pair in order of time.
-pub fn compare(a: &Side, b: &Side, noise: Noise, choices: Choices) -> ComparisonDocument {
+pub fn compare(a: &RunSet, b: &RunSet, noise: Noise, choices: VerdictOptions) -> ComparisonDocument {
     let pairs: Vec<(&Run, &Run)> = a.runs.iter().zip(&b.runs).collect();
     let reports: Vec<(Value, Value)> =
         pairs.iter().map(|(a, b)| (report(&a.document), report(&b.document))).collect();
     let metrics = METRICS.iter().filter_map(|(name, figure)| {
         let runs = reports.iter().filter_map(|(a, b)| Some((figure.of(a)?, figure.of(b)?))).collect();
         let primary = choices.primary.iter().any(|chosen| chosen == name);
-        let compared = Compared::change(name, figure, runs, noise.floors.get(*name).copied())?;
-        Some(Compared { primary, ..compared })
+        let compared = MetricComparison::change(name, figure, runs, noise.floors.get(*name).copied())?;
+        Some(MetricComparison { primary, ..compared })
     });
-    let metrics: Vec<Compared> = metrics.collect();
+    let metrics: Vec<MetricComparison> = metrics.collect();
     let first = &a.runs[0].document;
     ComparisonDocument {
         schema_version: COMPARISON_SCHEMA_VERSION,
@@ -116,7 +116,7 @@ pub fn compare(a: &Side, b: &Side, noise: Noise, choices: Choices) -> Comparison
         interleaved: is_interleaved(&pairs),
         finding: worst(&choices.primary, &metrics),
         warnings: warnings(a, b, &metrics, &choices),
-        differences: likeness::differences(&a.runs, &b.runs),
+        differences: comparability::differences(&a.runs, &b.runs),
         a: side(a),
         b: side(b),
         noise,
@@ -127,7 +127,7 @@ pub fn compare(a: &Side, b: &Side, noise: Noise, choices: Choices) -> Comparison
 
 /// The worst finding of the metrics that decide: a regression outranks a lack of pairs (or of the
 /// figure itself), which outranks the rest.
-fn worst(primary: &[String], rows: &[Compared]) -> Finding {
+fn worst(primary: &[String], rows: &[MetricComparison]) -> Finding {
     let rank = |finding: &Finding| match finding {
         Finding::Slower => 0,
         Finding::TooFewPairs => 1,
@@ -151,7 +151,7 @@ fn is_interleaved(pairs: &[(&Run, &Run)]) -> bool {
     starts.as_chunks::<2>().0.iter().all(|[first, second]| first.1 == second.1)
 }
 
-fn warnings(a: &Side, b: &Side, metrics: &[Compared], choices: &Choices) -> Vec<String> {
+fn warnings(a: &RunSet, b: &RunSet, metrics: &[MetricComparison], choices: &VerdictOptions) -> Vec<String> {
     let mut out = choices.warnings.clone();
     if a.runs.len() != b.runs.len() {
         let (few, many) = (a.runs.len().min(b.runs.len()), a.runs.len().max(b.runs.len()));
@@ -188,7 +188,7 @@ fn warnings(a: &Side, b: &Side, metrics: &[Compared], choices: &Choices) -> Vec<
     out
 }
 
-fn side(side: &Side) -> SideDocument {
+fn side(side: &RunSet) -> SideDocument {
     let first = &side.runs[0].document;
     let latency = &side.latency;
     SideDocument {
@@ -197,7 +197,7 @@ fn side(side: &Side) -> SideDocument {
         broker: first.broker.name.clone(),
         tool_version: first.tool_version.clone(),
         runs: side.runs.iter().map(|run| run.document.run_id.clone()).collect(),
-        merged: Merged {
+        merged: MergedLatencies {
             response_us: Percentiles::of(latency.produce_response.as_ref()),
             service_us: Percentiles::of(latency.produce_service.as_ref()),
             end_to_end_us: Percentiles::of(latency.end_to_end.as_ref()),
@@ -215,7 +215,7 @@ impl SideDocument {
 
 impl ComparisonDocument {
     /// The metrics declared up front.
-    pub fn primary(&self) -> impl Iterator<Item = &Compared> {
+    pub fn primary(&self) -> impl Iterator<Item = &MetricComparison> {
         self.metrics.iter().filter(|row| row.primary)
     }
 

@@ -9,15 +9,15 @@ pub(super) const BLOCK_BYTES: usize = 4 << 10;
 
 /// A fixed buffer, filled with bytes that no device can compress or recognise as zeroes.
 #[derive(Debug)]
-pub(super) struct Aligned {
+pub(super) struct AlignedBuffer {
     bytes: Vec<u8>,
     from: usize,
     len: usize,
 }
 
-impl Aligned {
+impl AlignedBuffer {
     /// `len` bytes, rounded up to whole blocks.
-    pub(super) fn new(len: usize) -> Aligned {
+    pub(super) fn new(len: usize) -> AlignedBuffer {
         let len = len.next_multiple_of(BLOCK_BYTES);
         let mut bytes = vec![0; len + BLOCK_BYTES];
         let mut random = Random::new(0);
@@ -26,11 +26,11 @@ impl Aligned {
         }
         let from = bytes.as_ptr().align_offset(BLOCK_BYTES);
         assert!(from < BLOCK_BYTES, "a byte pointer can be aligned within a block");
-        Aligned { bytes, from, len }
+        AlignedBuffer { bytes, from, len }
     }
 }
 
-impl Deref for Aligned {
+impl Deref for AlignedBuffer {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -38,7 +38,7 @@ impl Deref for Aligned {
     }
 }
 
-impl DerefMut for Aligned {
+impl DerefMut for AlignedBuffer {
     fn deref_mut(&mut self) -> &mut [u8] {
         &mut self.bytes[self.from..self.from + self.len]
     }
@@ -51,7 +51,7 @@ mod tests {
     #[test]
     fn a_buffer_begins_at_a_block_wherever_it_is_moved() {
         for len in [1, 4096, 70_000] {
-            let buffer = Box::new(Aligned::new(len));
+            let buffer = Box::new(AlignedBuffer::new(len));
             assert_eq!(buffer.as_ptr().align_offset(BLOCK_BYTES), 0);
             assert_eq!(buffer.len(), len.next_multiple_of(BLOCK_BYTES));
             assert!(buffer.chunks_exact(64).all(|part| part.iter().any(|b| *b != 0)));

@@ -63,17 +63,17 @@ impl Budget {
 /// Ends a loop by time or by bytes, but not before its first operation: on a busy machine the time may be over before the
 /// loop gets a processor, and a floor of nothing is none.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Until {
+pub(super) struct LoopLimit {
     begun: Instant,
     time: Duration,
     bytes: u64,
     asked: bool,
 }
 
-impl Until {
+impl LoopLimit {
     /// From now on.
-    pub(super) fn starting_now(time: Duration, bytes: u64) -> Until {
-        Until { begun: Instant::now(), time, bytes, asked: false }
+    pub(super) fn starting_now(time: Duration, bytes: u64) -> LoopLimit {
+        LoopLimit { begun: Instant::now(), time, bytes, asked: false }
     }
 
     /// Whether `moved` bytes, or the time, are enough.
@@ -93,8 +93,8 @@ mod tests {
 
     #[test]
     fn a_loop_that_got_no_processor_in_its_time_still_does_one_thing() {
-        let mut until = Until::starting_now(Duration::ZERO, 10);
+        let mut until = LoopLimit::starting_now(Duration::ZERO, 10);
         assert_eq!([until.is_over(0), until.is_over(0)], [false, true]);
-        assert!(Until::starting_now(Duration::MAX, 10).is_over(10), "bytes are never exceeded");
+        assert!(LoopLimit::starting_now(Duration::MAX, 10).is_over(10), "bytes are never exceeded");
     }
 }

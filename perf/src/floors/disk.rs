@@ -7,8 +7,8 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::aligned::Aligned;
-use super::budget::Until;
+use super::aligned::AlignedBuffer;
+use super::budget::LoopLimit;
 use super::sample::Sample;
 use crate::load::cpus::pin;
 
@@ -54,9 +54,9 @@ pub(super) fn sequential(
     assert!(in_file >= blocks.depth as u64, "no two workers are ever at one block");
     let limit = if blocks.again { bytes_max } else { blocks.file_bytes.min(bytes_max) };
     let next = AtomicU64::new(0);
-    let until = Until::starting_now(time, u64::MAX);
+    let until = LoopLimit::starting_now(time, u64::MAX);
     let work = || -> io::Result<Sample> {
-        let (mut buffer, mut sample, mut until) = (Aligned::new(blocks.bytes), Sample::new(), until);
+        let (mut buffer, mut sample, mut until) = (AlignedBuffer::new(blocks.bytes), Sample::new(), until);
         loop {
             let block = next.fetch_add(1, Ordering::Relaxed);
             if (block + 1) * blocks.bytes as u64 > limit || until.is_over(0) {
@@ -93,9 +93,9 @@ pub(super) fn overwrite(
     time: Duration,
 ) -> io::Result<Sample> {
     on_thread(core, || {
-        let (buffer, mut sample) = (Aligned::new(block_bytes), Sample::new());
+        let (buffer, mut sample) = (AlignedBuffer::new(block_bytes), Sample::new());
         let in_file = file_bytes / buffer.len() as u64;
-        let mut until = Until::starting_now(time, u64::MAX);
+        let mut until = LoopLimit::starting_now(time, u64::MAX);
         while !until.is_over(0) {
             let at = sample.operations % in_file * buffer.len() as u64;
             let begun = Instant::now();

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use super::budget::Until;
+use super::budget::LoopLimit;
 use super::cores::Cores;
 use super::sample::Sample;
 use crate::load::cpus::pin;
@@ -44,14 +44,14 @@ pub(super) enum Direction {
 
 /// Looking again and again, but not for ever.
 #[derive(Debug)]
-pub(super) struct Patience {
+pub(super) struct SpinTimeout {
     begun: Instant,
     looks: u32,
 }
 
-impl Patience {
-    pub(super) fn new() -> Patience {
-        Patience { begun: Instant::now(), looks: 0 }
+impl SpinTimeout {
+    pub(super) fn new() -> SpinTimeout {
+        SpinTimeout { begun: Instant::now(), looks: 0 }
     }
 
     /// A pause of some nanoseconds; an error once nothing has come for [`SILENCE_MAX`].
@@ -67,22 +67,22 @@ impl Patience {
 
 /// One end of a connection.
 #[derive(Debug)]
-pub(super) struct End {
+pub(super) struct TcpEndpoint {
     pub(super) stream: TcpStream,
     wait: Wait,
 }
 
-impl End {
-    pub(super) fn new(stream: TcpStream, wait: Wait) -> io::Result<End> {
+impl TcpEndpoint {
+    pub(super) fn new(stream: TcpStream, wait: Wait) -> io::Result<TcpEndpoint> {
         stream.set_nodelay(true)?;
         stream.set_nonblocking(wait == Wait::Spin)?;
         stream.set_read_timeout(Some(SILENCE_MAX))?;
-        Ok(End { stream, wait })
+        Ok(TcpEndpoint { stream, wait })
     }
 
     /// What is there, at least one byte; 0 once the other end has finished.
     pub(super) fn read_some(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let mut patience = Patience::new();
+        let mut patience = SpinTimeout::new();
         loop {
             match self.stream.read(into) {
                 // A process that was stopped and goes on.
@@ -111,7 +111,7 @@ impl End {
 
     /// All of it. An end that spins never sleeps here either.
     pub(super) fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        let mut patience = Patience::new();
+        let mut patience = SpinTimeout::new();
         while !bytes.is_empty() {
             match self.stream.write(bytes) {
                 Ok(n) => bytes = &bytes[n..],
@@ -157,7 +157,7 @@ pub(super) fn between(
 /// One request at a time, there and back.
 pub(super) fn round_trip(server: Wait, client: Wait, cores: Cores, time: Duration) -> io::Result<Sample> {
     let serve = move |stream| {
-        let mut end = End::new(stream, server)?;
+        let mut end = TcpEndpoint::new(stream, server)?;
         let mut request = [0; REQUEST_BYTES];
         while end.read_all(&mut request)? {
             end.write_all(&[1; REPLY_BYTES])?;
@@ -165,10 +165,10 @@ pub(super) fn round_trip(server: Wait, client: Wait, cores: Cores, time: Duratio
         Ok(())
     };
     let ask = move |stream| {
-        let mut end = End::new(stream, client)?;
+        let mut end = TcpEndpoint::new(stream, client)?;
         let (request, mut reply) = ([2; REQUEST_BYTES], [0; REPLY_BYTES]);
         let mut sample = Sample::new();
-        let mut until = Until::starting_now(time, u64::MAX);
+        let mut until = LoopLimit::starting_now(time, u64::MAX);
         while !until.is_over(0) {
             let begun = Instant::now();
             end.write_all(&request)?;
@@ -193,9 +193,9 @@ pub(super) fn stream(
     bytes_max: u64,
 ) -> io::Result<Sample> {
     let send = move |stream| {
-        let mut end = End::new(stream, Wait::Block)?;
+        let mut end = TcpEndpoint::new(stream, Wait::Block)?;
         let bytes = vec![3; block];
-        let (mut until, mut sent) = (Until::starting_now(time, bytes_max), 0);
+        let (mut until, mut sent) = (LoopLimit::starting_now(time, bytes_max), 0);
         while !until.is_over(sent) {
             end.write_all(&bytes)?;
             sent += block as u64;
@@ -203,10 +203,10 @@ pub(super) fn stream(
         end.finish()
     };
     let receive = move |stream| {
-        let mut end = End::new(stream, Wait::Block)?;
+        let mut end = TcpEndpoint::new(stream, Wait::Block)?;
         let mut bytes = vec![0; block];
         let mut sample = Sample::new();
-        let until = Until::starting_now(time, bytes_max);
+        let until = LoopLimit::starting_now(time, bytes_max);
         loop {
             match end.read_some(&mut bytes)? {
                 0 => break,

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
-use super::aligned::Aligned;
-use super::budget::Until;
+use super::aligned::AlignedBuffer;
+use super::budget::LoopLimit;
 use super::disk::on_thread;
 use super::sample::Sample;
 
@@ -19,7 +19,7 @@ const TLS_RECORD_BYTES: usize = 16 << 10;
 
 /// What is done with each block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Work {
+pub(super) enum CpuOperation {
     /// CRC-32C, as batches carry it, by the crate that the broker uses; the block stays in cache.
     Checksum,
     /// A copy from and to memory.
@@ -30,25 +30,25 @@ pub(super) enum Work {
 
 /// Blocks of `bytes`, one after the other, on `core`.
 pub(super) fn process(
-    work: Work,
+    work: CpuOperation,
     bytes: usize,
     core: Option<usize>,
     time: Duration,
     bytes_max: u64,
 ) -> io::Result<Sample> {
     on_thread(core, || {
-        let region = if work == Work::Copy { REGION_BYTES } else { bytes };
-        let (from, mut to) = (Aligned::new(region), Aligned::new(region));
+        let region = if work == CpuOperation::Copy { REGION_BYTES } else { bytes };
+        let (from, mut to) = (AlignedBuffer::new(region), AlignedBuffer::new(region));
         let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &[1; 32]).expect("a key of 256 bits"));
         let mut sample = Sample::new();
-        let mut until = Until::starting_now(time, bytes_max);
+        let mut until = LoopLimit::starting_now(time, bytes_max);
         while !until.is_over(sample.bytes) {
             match work {
-                Work::Checksum => {
+                CpuOperation::Checksum => {
                     black_box(crc32c::crc32c(black_box(&from[..bytes])));
                     sample.count(1, bytes as u64);
                 }
-                Work::Encrypt => {
+                CpuOperation::Encrypt => {
                     for record in to.chunks_mut(TLS_RECORD_BYTES) {
                         // Nothing here is secret, so one nonce will do.
                         let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
@@ -57,7 +57,7 @@ pub(super) fn process(
                     }
                     sample.count(1, bytes as u64);
                 }
-                Work::Copy => {
+                CpuOperation::Copy => {
                     for (from, to) in from.chunks_exact(bytes).zip(to.chunks_exact_mut(bytes)) {
                         black_box(to).copy_from_slice(black_box(from));
                         sample.count(1, bytes as u64);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, OFlags, fallocate};
 
-use super::aligned::Aligned;
+use super::aligned::AlignedBuffer;
 
 /// Preparing writes this much at once.
 const PREPARE_BYTES: usize = 1 << 20;
@@ -18,7 +18,7 @@ const REMOVE_PAUSE: Duration = Duration::from_millis(50);
 
 /// What a file was before the floor began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Space {
+pub(super) enum FileAllocation {
     /// Empty: each write extends it.
     Extending,
     /// Allocated, never written: each write converts an extent.
@@ -27,12 +27,12 @@ pub(super) enum Space {
     Recycled,
 }
 
-impl Space {
+impl FileAllocation {
     pub(super) fn word(self) -> &'static str {
         match self {
-            Space::Extending => "extending",
-            Space::Allocated => "allocated",
-            Space::Recycled => "recycled",
+            FileAllocation::Extending => "extending",
+            FileAllocation::Allocated => "allocated",
+            FileAllocation::Recycled => "recycled",
         }
     }
 }
@@ -49,7 +49,8 @@ pub(super) struct Scratch {
 impl Scratch {
     /// An empty directory below `parent`, which is made as well. Each file has `file_bytes`.
     pub(super) fn new(parent: &Path, file_bytes: u64) -> io::Result<Scratch> {
-        let dir = crate::places::create_unique_dir(&parent.join(format!("floors-{}", std::process::id())))?;
+        let dir =
+            crate::default_dirs::create_unique_dir(&parent.join(format!("floors-{}", std::process::id())))?;
         Ok(Scratch { dir, file_bytes, made: 0, recycled: None })
     }
 
@@ -58,19 +59,19 @@ impl Scratch {
     }
 
     /// A file in that state, opened for direct I/O. The recycled file is one and the same each time.
-    pub(super) fn open(&mut self, space: Space, dsync: bool) -> io::Result<File> {
+    pub(super) fn open(&mut self, space: FileAllocation, dsync: bool) -> io::Result<File> {
         let flags = OFlags::DIRECT | if dsync { OFlags::DSYNC } else { OFlags::empty() };
         let open = |path: &Path| {
             let mut options = OpenOptions::new();
             options.read(true).write(true).create(true).truncate(false);
             options.custom_flags(i32::try_from(flags.bits()).expect("open flags are an int")).open(path)
         };
-        if space == Space::Recycled {
+        if space == FileAllocation::Recycled {
             return open(&self.recycled()?);
         }
         self.made += 1;
         let file = open(&self.dir.join(format!("{}-{}", space.word(), self.made)))?;
-        if space == Space::Allocated {
+        if space == FileAllocation::Allocated {
             fallocate(&file, FallocateFlags::empty(), 0, self.file_bytes)?;
         }
         // Its name and its extents are settled before anything is measured.
@@ -83,14 +84,14 @@ impl Scratch {
         if let Some(path) = &self.recycled {
             return Ok(path.clone());
         }
-        let path = self.dir.join(Space::Recycled.word());
+        let path = self.dir.join(FileAllocation::Recycled.word());
         let file = OpenOptions::new().write(true).create(true).truncate(true).open(&path)?;
         fallocate(&file, FallocateFlags::empty(), 0, self.file_bytes)?;
         let direct = OpenOptions::new()
             .write(true)
             .custom_flags(i32::try_from(OFlags::DIRECT.bits()).expect("open flags are an int"))
             .open(&path)?;
-        let buffer = Aligned::new(PREPARE_BYTES);
+        let buffer = AlignedBuffer::new(PREPARE_BYTES);
         let mut at = 0;
         while at < self.file_bytes {
             let len = usize::try_from(self.file_bytes - at).unwrap_or(usize::MAX).min(buffer.len());

@@ -11,8 +11,8 @@ use super::echo::{Journal, Pace, echo};
 use super::network::{round_trip, stream};
 use super::processor::process;
 use super::sample::Sample;
-use super::scratch::{Scratch, Space};
-use super::spec::{Kind, Spec};
+use super::scratch::{FileAllocation, Scratch};
+use super::spec::{FloorSpec, Kind};
 use crate::load::clock::wall_ms;
 use crate::report::data::{Floor, FloorUnit, Floors, FloorsSource};
 use crate::report::floors::rounded;
@@ -20,17 +20,17 @@ use crate::report::json::Percentiles;
 
 /// What `passes` over these floors occupy on disk at most.
 #[must_use]
-pub fn disk_bytes(specs: &[Spec], budget: Budget, passes: u64) -> u64 {
+pub fn disk_bytes(specs: &[FloorSpec], budget: Budget, passes: u64) -> u64 {
     let new = specs.iter().filter(|spec| spec.takes_new_space()).count() as u64 * passes;
-    let recycled = u64::from(specs.iter().any(Spec::needs_recycled));
+    let recycled = u64::from(specs.iter().any(FloorSpec::needs_recycled));
     (new + recycled) * budget.space_bytes
 }
 
 /// Floors being measured. Its files go with it.
 #[derive(Debug)]
-pub struct Session {
+pub struct FloorSession {
     scratch: Scratch,
-    specs: Vec<Spec>,
+    specs: Vec<FloorSpec>,
     cores: Cores,
     budget: Budget,
     started_unix_ms: u64,
@@ -39,19 +39,24 @@ pub struct Session {
     taken: Vec<Vec<Sample>>,
 }
 
-impl Session {
+impl FloorSession {
     /// Makes scratch space below `dir`, and the file that later floors write over. Floors of which
     /// an end spins are left out where both ends share one CPU.
     ///
     /// # Errors
     /// Whatever the file system says, a refusal of direct I/O included.
-    pub fn prepare(dir: &Path, mut specs: Vec<Spec>, cores: Cores, budget: Budget) -> io::Result<Session> {
+    pub fn prepare(
+        dir: &Path,
+        mut specs: Vec<FloorSpec>,
+        cores: Cores,
+        budget: Budget,
+    ) -> io::Result<FloorSession> {
         specs.retain(|spec| cores.are_two() || !spec.spins());
         let mut scratch = Scratch::new(dir, budget.space_bytes)?;
-        if specs.iter().any(Spec::needs_recycled) {
-            scratch.open(Space::Recycled, false)?;
+        if specs.iter().any(FloorSpec::needs_recycled) {
+            scratch.open(FileAllocation::Recycled, false)?;
         }
-        Ok(Session {
+        Ok(FloorSession {
             scratch,
             taken: vec![Vec::new(); specs.len()],
             specs,
@@ -74,7 +79,7 @@ impl Session {
     ///
     /// # Errors
     /// Whatever the system refused.
-    pub fn add(&mut self, spec: Spec, passes: u64, tell: &mut dyn FnMut(&str)) -> io::Result<()> {
+    pub fn add(&mut self, spec: FloorSpec, passes: u64, tell: &mut dyn FnMut(&str)) -> io::Result<()> {
         if !self.cores.are_two() && spec.spins() {
             return Ok(());
         }
@@ -98,7 +103,7 @@ impl Session {
     #[must_use]
     pub fn finish(self, source: FloorsSource) -> Floors {
         let core = |core: Option<usize>| core.and_then(|core| u32::try_from(core).ok());
-        let mut order: Vec<(&Spec, &Vec<Sample>)> = self.specs.iter().zip(&self.taken).collect();
+        let mut order: Vec<(&FloorSpec, &Vec<Sample>)> = self.specs.iter().zip(&self.taken).collect();
         // As people read them, whatever the order in which they were measured.
         order.sort_by_key(|(spec, _)| spec.group as u8);
         Floors {
@@ -117,12 +122,12 @@ fn measure(scratch: &mut Scratch, kind: Kind, cores: Cores, budget: Budget) -> i
     match kind {
         Kind::Sequential { transfer, space, block, depth } => {
             let file = scratch.open(space, false)?;
-            let again = space == Space::Recycled;
+            let again = space == FileAllocation::Recycled;
             let blocks = Blocks { bytes: block, depth, file_bytes, again };
             sequential(&file, transfer, blocks, budget.throughput, budget.move_bytes_max)
         }
         Kind::Overwrite { flush, block } => {
-            let file = scratch.open(Space::Recycled, flush == Flush::Dsync)?;
+            let file = scratch.open(FileAllocation::Recycled, flush == Flush::Dsync)?;
             overwrite(&file, flush, block, file_bytes, cores.server, budget.latency)
         }
         Kind::RoundTrip { server, client } => round_trip(server, client, cores, budget.latency),
@@ -133,7 +138,7 @@ fn measure(scratch: &mut Scratch, kind: Kind, cores: Cores, budget: Budget) -> i
             process(work, block, cores.server, budget.throughput / 2, budget.move_bytes_max)
         }
         Kind::Echo { record, pace } => {
-            let journal = Journal { file: scratch.open(Space::Recycled, false)?, file_bytes };
+            let journal = Journal { file: scratch.open(FileAllocation::Recycled, false)?, file_bytes };
             let time = match pace {
                 Pace::One(_) => budget.latency,
                 Pace::Rate { .. } => budget.at_rate,
@@ -144,7 +149,7 @@ fn measure(scratch: &mut Scratch, kind: Kind, cores: Cores, budget: Budget) -> i
     }
 }
 
-fn row(spec: &Spec, samples: &[Sample]) -> Floor {
+fn row(spec: &FloorSpec, samples: &[Sample]) -> Floor {
     let mut whole = Sample::new();
     samples.iter().for_each(|sample| whole.append(sample));
     let headline = |sample: &Sample| match spec.unit {
@@ -188,7 +193,7 @@ mod tests {
         let specs = all(2_000.0, 1_024);
         assert_eq!(disk_bytes(&specs, budget, 2), (2 * 6 + 1) * (8 << 20));
         let mut session =
-            Session::prepare(dir.path(), specs, Cores::default(), budget).expect("scratch space");
+            FloorSession::prepare(dir.path(), specs, Cores::default(), budget).expect("scratch space");
         let mut told = 0;
         for _ in 0..2 {
             session.pass(&mut |_| told += 1).expect("a pass");

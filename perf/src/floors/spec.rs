@@ -3,8 +3,8 @@
 use super::disk::{Flush, Transfer};
 use super::echo::Pace as EchoPace;
 use super::network::{Direction, Wait};
-use super::processor::Work;
-use super::scratch::Space;
+use super::processor::CpuOperation;
+use super::scratch::FileAllocation;
 use crate::load::plan::{Mode, Pace, Plan};
 use crate::report::data::{FloorGroup, FloorUnit};
 use crate::report::units;
@@ -17,7 +17,7 @@ const ECHO_RECORD_BYTES_MAX: usize = MIB;
 
 /// One floor: its name, and what is done.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Spec {
+pub struct FloorSpec {
     /// Stable name.
     pub id: String,
     /// What it is a limit of.
@@ -31,29 +31,34 @@ pub struct Spec {
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Kind {
-    Sequential { transfer: Transfer, space: Space, block: usize, depth: usize },
+    Sequential { transfer: Transfer, space: FileAllocation, block: usize, depth: usize },
     Overwrite { flush: Flush, block: usize },
     RoundTrip { server: Wait, client: Wait },
     Stream { direction: Direction, block: usize },
-    Process { work: Work, block: usize },
+    Process { work: CpuOperation, block: usize },
     Echo { record: usize, pace: EchoPace },
 }
 
-impl Spec {
-    fn new(id: String, group: FloorGroup, unit: FloorUnit, label: String, kind: Kind) -> Spec {
-        Spec { id, group, label, unit, kind }
+impl FloorSpec {
+    fn new(id: String, group: FloorGroup, unit: FloorUnit, label: String, kind: Kind) -> FloorSpec {
+        FloorSpec { id, group, label, unit, kind }
     }
 
     /// Whether it writes a file of its own, which stays until the session ends.
     pub(super) fn takes_new_space(&self) -> bool {
-        matches!(self.kind, Kind::Sequential { space: Space::Extending | Space::Allocated, .. })
+        matches!(
+            self.kind,
+            Kind::Sequential { space: FileAllocation::Extending | FileAllocation::Allocated, .. }
+        )
     }
 
     /// Whether it uses the file that was written before.
     pub(super) fn needs_recycled(&self) -> bool {
         matches!(
             self.kind,
-            Kind::Sequential { space: Space::Recycled, .. } | Kind::Overwrite { .. } | Kind::Echo { .. }
+            Kind::Sequential { space: FileAllocation::Recycled, .. }
+                | Kind::Overwrite { .. }
+                | Kind::Echo { .. }
         )
     }
 
@@ -76,13 +81,13 @@ fn size(bytes: usize) -> String {
     units::bytes(bytes as u64)
 }
 
-fn write(space: Space, block: usize, depth: usize) -> Spec {
+fn write(space: FileAllocation, block: usize, depth: usize) -> FloorSpec {
     let state = match space {
-        Space::Extending => "appending to a new file",
-        Space::Allocated => "allocated file, never written",
-        Space::Recycled => "recycled file, pre-written",
+        FileAllocation::Extending => "appending to a new file",
+        FileAllocation::Allocated => "allocated file, never written",
+        FileAllocation::Recycled => "recycled file, pre-written",
     };
-    Spec::new(
+    FloorSpec::new(
         format!("write_{}_{}_d{depth}", space.word(), short(block)),
         FloorGroup::Disk,
         FloorUnit::MbPerS,
@@ -91,22 +96,22 @@ fn write(space: Space, block: usize, depth: usize) -> Spec {
     )
 }
 
-fn read(block: usize, depth: usize) -> Spec {
-    Spec::new(
+fn read(block: usize, depth: usize) -> FloorSpec {
+    FloorSpec::new(
         format!("read_{}_d{depth}", short(block)),
         FloorGroup::Disk,
         FloorUnit::MbPerS,
         format!("direct read {} × {depth}", size(block)),
-        Kind::Sequential { transfer: Transfer::Read, space: Space::Recycled, block, depth },
+        Kind::Sequential { transfer: Transfer::Read, space: FileAllocation::Recycled, block, depth },
     )
 }
 
-fn overwrite(flush: Flush, block: usize) -> Spec {
+fn overwrite(flush: Flush, block: usize) -> FloorSpec {
     let (word, label) = match flush {
         Flush::Fdatasync => ("fdatasync", format!("overwrite {} + fdatasync", size(block))),
         Flush::Dsync => ("dsync", format!("overwrite {}, O_DSYNC", size(block))),
     };
-    Spec::new(
+    FloorSpec::new(
         format!("overwrite_{word}_{}", short(block)),
         FloorGroup::Disk,
         FloorUnit::P50Us,
@@ -115,13 +120,13 @@ fn overwrite(flush: Flush, block: usize) -> Spec {
     )
 }
 
-fn round_trip(server: Wait, client: Wait) -> Spec {
+fn round_trip(server: Wait, client: Wait) -> FloorSpec {
     let (word, label) = match (server, client) {
         (Wait::Spin, _) => ("spin", "both ends spin"),
         (Wait::Block, Wait::Spin) => ("server_sleeps", "server sleeps, client spins"),
         (Wait::Block, Wait::Block) => ("sleep", "both ends sleep"),
     };
-    Spec::new(
+    FloorSpec::new(
         format!("round_trip_{word}"),
         FloorGroup::Network,
         FloorUnit::P50Us,
@@ -130,12 +135,12 @@ fn round_trip(server: Wait, client: Wait) -> Spec {
     )
 }
 
-fn stream(direction: Direction, block: usize) -> Spec {
+fn stream(direction: Direction, block: usize) -> FloorSpec {
     let (word, label) = match direction {
         Direction::In => ("in", "to the server"),
         Direction::Out => ("out", "from the server"),
     };
-    Spec::new(
+    FloorSpec::new(
         format!("stream_{word}_{}", short(block)),
         FloorGroup::Network,
         FloorUnit::MbPerS,
@@ -144,13 +149,13 @@ fn stream(direction: Direction, block: usize) -> Spec {
     )
 }
 
-fn process(work: Work) -> Spec {
+fn process(work: CpuOperation) -> FloorSpec {
     let (id, label) = match work {
-        Work::Checksum => ("crc32c", "CRC-32C, 1 MiB in cache"),
-        Work::Encrypt => ("aes_gcm", "AES-256-GCM, 16 KiB records in cache"),
-        Work::Copy => ("copy", "memcpy, 1 MiB from and to memory"),
+        CpuOperation::Checksum => ("crc32c", "CRC-32C, 1 MiB in cache"),
+        CpuOperation::Encrypt => ("aes_gcm", "AES-256-GCM, 16 KiB records in cache"),
+        CpuOperation::Copy => ("copy", "memcpy, 1 MiB from and to memory"),
     };
-    Spec::new(
+    FloorSpec::new(
         id.to_string(),
         FloorGroup::Processor,
         FloorUnit::MbPerS,
@@ -159,7 +164,7 @@ fn process(work: Work) -> Spec {
     )
 }
 
-fn echo(record: usize, pace: EchoPace) -> Spec {
+fn echo(record: usize, pace: EchoPace) -> FloorSpec {
     let record = record.clamp(1, ECHO_RECORD_BYTES_MAX);
     let (id, unit, label) = match pace {
         EchoPace::One(Wait::Block) => {
@@ -178,7 +183,7 @@ fn echo(record: usize, pace: EchoPace) -> Spec {
             "saturated, up to 1 MiB per flush".to_string(),
         ),
     };
-    Spec::new(
+    FloorSpec::new(
         id,
         FloorGroup::Echo,
         unit,
@@ -189,7 +194,7 @@ fn echo(record: usize, pace: EchoPace) -> Spec {
 
 /// Every floor. The echo at a rate gets `records_per_s` records of `record_bytes`.
 #[must_use]
-pub fn all(records_per_s: f64, record_bytes: usize) -> Vec<Spec> {
+pub fn all(records_per_s: f64, record_bytes: usize) -> Vec<FloorSpec> {
     let mut specs = vec![
         overwrite(Flush::Fdatasync, 4 * KIB),
         overwrite(Flush::Fdatasync, 16 * KIB),
@@ -197,7 +202,7 @@ pub fn all(records_per_s: f64, record_bytes: usize) -> Vec<Spec> {
         overwrite(Flush::Dsync, 16 * KIB),
     ];
     for block in [256 * KIB, MIB] {
-        specs.extend([1, 4].map(|depth| write(Space::Recycled, block, depth)));
+        specs.extend([1, 4].map(|depth| write(FileAllocation::Recycled, block, depth)));
         specs.extend([1, 4].map(|depth| read(block, depth)));
     }
     specs.extend([
@@ -208,7 +213,11 @@ pub fn all(records_per_s: f64, record_bytes: usize) -> Vec<Spec> {
     for direction in [Direction::In, Direction::Out] {
         specs.extend([64 * KIB, MIB].map(|block| stream(direction, block)));
     }
-    specs.extend([process(Work::Checksum), process(Work::Copy), process(Work::Encrypt)]);
+    specs.extend([
+        process(CpuOperation::Checksum),
+        process(CpuOperation::Copy),
+        process(CpuOperation::Encrypt),
+    ]);
     specs.extend([
         echo(record_bytes, EchoPace::One(Wait::Block)),
         echo(record_bytes, EchoPace::One(Wait::Spin)),
@@ -218,22 +227,22 @@ pub fn all(records_per_s: f64, record_bytes: usize) -> Vec<Spec> {
     ]);
     // Last: what takes new space leaves the file system something to tidy up.
     for block in [256 * KIB, MIB] {
-        specs.extend([1, 4].map(|depth| write(Space::Allocated, block, depth)));
-        specs.push(write(Space::Extending, block, 1));
+        specs.extend([1, 4].map(|depth| write(FileAllocation::Allocated, block, depth)));
+        specs.push(write(FileAllocation::Extending, block, 1));
     }
     specs
 }
 
 /// Durable echo in an open loop of `records_per_s` records of `record_bytes`.
 #[must_use]
-pub fn at_rate(records_per_s: f64, record_bytes: usize) -> Spec {
+pub fn at_rate(records_per_s: f64, record_bytes: usize) -> FloorSpec {
     echo(record_bytes, EchoPace::Rate { records_per_s })
 }
 
 /// The floors that bound the figures of this load. Of a share of the maximum [`at_rate`] is one more, once the
 /// load has found its rate.
 #[must_use]
-pub fn for_load(plan: &Plan) -> Vec<Spec> {
+pub fn for_load(plan: &Plan) -> Vec<FloorSpec> {
     let record = plan.sizes.mean() as usize;
     let mut specs = Vec::new();
     if plan.mode.produces() {
@@ -252,7 +261,7 @@ pub fn for_load(plan: &Plan) -> Vec<Spec> {
                 specs.push(echo(record, EchoPace::One(Wait::Spin)));
             }
             Pace::Closed => {
-                specs.extend([256 * KIB, MIB].map(|block| write(Space::Recycled, block, 4)));
+                specs.extend([256 * KIB, MIB].map(|block| write(FileAllocation::Recycled, block, 4)));
                 specs.extend([64 * KIB, MIB].map(|block| stream(Direction::In, block)));
                 specs.push(echo(plan.batch_bytes.max(record), EchoPace::Saturated));
             }

@@ -11,7 +11,7 @@ pub const CLIENT_ID: &str = "ringlog";
 
 /// What every connection of a command is made with. The default is plain text without a login.
 #[derive(Clone, Debug, Default)]
-pub struct Access {
+pub struct ConnectionConfig {
     /// `None`: plain text.
     pub tls: Option<Arc<ClientConfig>>,
     /// `None`: no login.
@@ -38,7 +38,7 @@ pub enum Credentials {
     TokenFile(PathBuf),
 }
 
-impl Access {
+impl ConnectionConfig {
     /// Kafka's word for it (`security.protocol`).
     #[must_use]
     pub fn protocol(&self) -> &'static str {

@@ -20,7 +20,7 @@ use super::stamp::Stamp;
 
 /// What the check found. All zero but `read` and `expired` is a clean run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Findings {
+pub struct DataCheckCounts {
     /// Records read; 0 when nothing was read back.
     pub read: u64,
     /// Acknowledged, deleted by the topic's retention before it was read.
@@ -35,9 +35,9 @@ pub struct Findings {
     pub corrupt: u64,
 }
 
-impl Findings {
+impl DataCheckCounts {
     /// Adds what another reader found.
-    pub fn add(&mut self, other: &Findings) {
+    pub fn add(&mut self, other: &DataCheckCounts) {
         self.read += other.read;
         self.expired += other.expired;
         self.lost += other.lost;
@@ -55,7 +55,7 @@ impl Findings {
 
 /// What a producer knows of one of its streams.
 #[derive(Clone, Debug, Default)]
-pub struct Ledger {
+pub struct SentSequences {
     /// The number of the next record.
     pub next: u64,
     /// Batches that the broker refused or never answered: present or not, both are right.
@@ -79,7 +79,7 @@ pub struct Checker {
     skipped: Vec<u64>,
     /// `partition * producers + producer`.
     streams: Vec<Stream>,
-    findings: Findings,
+    findings: DataCheckCounts,
 }
 
 impl Checker {
@@ -92,12 +92,12 @@ impl Checker {
             expiry,
             skipped: vec![0; partitions],
             streams: vec![Stream::default(); partitions * producers],
-            findings: Findings::default(),
+            findings: DataCheckCounts::default(),
         }
     }
 
     /// Reading begins behind what `ledgers` know.
-    pub fn start_behind(&mut self, ledgers: &[Ledger]) {
+    pub fn start_behind(&mut self, ledgers: &[SentSequences]) {
         assert_eq!(ledgers.len(), self.streams.len(), "one ledger a stream");
         self.streams.iter_mut().zip(ledgers).for_each(|(stream, ledger)| stream.next = ledger.next);
     }
@@ -143,27 +143,27 @@ impl Checker {
     }
 
     /// Settles a partition that was read to its end, and forgets it, to read it again from its start.
-    pub fn rewind(&mut self, partition: usize, ledgers: &[Ledger]) {
+    pub fn rewind(&mut self, partition: usize, ledgers: &[SentSequences]) {
         self.settle(partition, ledgers, true);
     }
 
     /// What is found so far, losses apart.
     #[must_use]
-    pub fn findings(&self) -> Findings {
+    pub fn findings(&self) -> DataCheckCounts {
         self.findings
     }
 
     /// Compares what was read with what was sent: `ledgers[partition * producers + producer]`. Unless
     /// `whole`, reading stopped somewhere and what follows is not missed.
     #[must_use]
-    pub fn finish(mut self, ledgers: &[Ledger], whole: bool) -> Findings {
+    pub fn finish(mut self, ledgers: &[SentSequences], whole: bool) -> DataCheckCounts {
         assert_eq!(ledgers.len(), self.streams.len(), "one ledger a stream");
         (0..self.streams.len() / self.producers).for_each(|partition| self.settle(partition, ledgers, whole));
         self.findings
     }
 
     /// Counts what one partition misses, and forgets it.
-    fn settle(&mut self, partition: usize, ledgers: &[Ledger], whole: bool) {
+    fn settle(&mut self, partition: usize, ledgers: &[SentSequences], whole: bool) {
         let from = partition * self.producers;
         let mine = from..from + self.producers;
         let streams = self.streams[mine.clone()].iter_mut().zip(&ledgers[mine]);
@@ -181,7 +181,7 @@ impl Checker {
 
 impl Stream {
     /// How many records of the ledger are missing.
-    fn lost(mut self, ledger: &Ledger, whole: bool) -> u64 {
+    fn lost(mut self, ledger: &SentSequences, whole: bool) -> u64 {
         if whole && self.next < ledger.next {
             self.holes.insert(self.next, ledger.next);
         }
@@ -221,20 +221,20 @@ mod tests {
     const RUN: u32 = 0xBEEF;
 
     /// Reads `sequences` of producer 0 from partition 0 after `sent` were sent.
-    fn check(sequences: &[u64], sent: u64, unsure: Option<Range<u64>>) -> Findings {
+    fn check(sequences: &[u64], sent: u64, unsure: Option<Range<u64>>) -> DataCheckCounts {
         let mut checker = Checker::new(RUN, 1, 1, Expiry::Never);
         for &sequence in sequences {
             let mut value = [0; 40];
             Stamp { run: RUN, producer: 0, sequence, planned_ns: 5 }.write(&mut value);
             assert!(checker.record(0, &value).is_some());
         }
-        checker.finish(&[Ledger { next: sent, unsure: unsure.into_iter().collect() }], true)
+        checker.finish(&[SentSequences { next: sent, unsure: unsure.into_iter().collect() }], true)
     }
 
     #[test]
     fn a_clean_run_is_clean() {
         let found = check(&[0, 1, 2, 3], 4, None);
-        assert_eq!(found, Findings { read: 4, ..Findings::default() });
+        assert_eq!(found, DataCheckCounts { read: 4, ..DataCheckCounts::default() });
         assert!(found.clean());
     }
 
@@ -273,12 +273,12 @@ mod tests {
         assert_eq!(checker.record(0, &foreign), None);
         assert_eq!(checker.record(0, b"short"), None);
         checker.corrupt_batch();
-        assert_eq!(checker.finish(&[Ledger::default()], true).corrupt, 3);
+        assert_eq!(checker.finish(&[SentSequences::default()], true).corrupt, 3);
     }
 
     #[test]
     fn a_partition_read_again_is_settled_each_time() {
-        let ledgers = [Ledger { next: 3, unsure: Vec::new() }];
+        let ledgers = [SentSequences { next: 3, unsure: Vec::new() }];
         let mut checker = Checker::new(RUN, 1, 1, Expiry::Never);
         let read = |checker: &mut Checker, sequences: &[u64]| {
             for &sequence in sequences {
@@ -298,7 +298,7 @@ mod tests {
     }
 
     /// Two producers sent five records each to one partition; of the first, 0 to 2 are never read, of the second 0.
-    fn after_deletion(expiry: Expiry, skipped: u64) -> Findings {
+    fn after_deletion(expiry: Expiry, skipped: u64) -> DataCheckCounts {
         let mut checker = Checker::new(RUN, 1, 2, expiry);
         checker.skip(0, skipped);
         for (producer, sequences) in [(0, 3..5), (1, 1..5)] {
@@ -308,7 +308,7 @@ mod tests {
                 checker.record(0, &value);
             }
         }
-        checker.finish(&[const { Ledger { next: 5, unsure: Vec::new() } }; 2], true)
+        checker.finish(&[const { SentSequences { next: 5, unsure: Vec::new() } }; 2], true)
     }
 
     #[test]
@@ -326,11 +326,11 @@ mod tests {
     #[test]
     fn a_reader_that_begins_behind_the_preload_misses_nothing_of_it() {
         let mut checker = Checker::new(RUN, 1, 1, Expiry::Never);
-        checker.start_behind(&[Ledger { next: 3, unsure: Vec::new() }]);
+        checker.start_behind(&[SentSequences { next: 3, unsure: Vec::new() }]);
         let mut value = [0; 24];
         Stamp { run: RUN, producer: 0, sequence: 3, planned_ns: 0 }.write(&mut value);
         checker.record(0, &value);
-        let found = checker.finish(&[Ledger { next: 5, unsure: Vec::new() }], true);
+        let found = checker.finish(&[SentSequences { next: 5, unsure: Vec::new() }], true);
         assert_eq!((found.read, found.lost), (1, 1));
     }
 }

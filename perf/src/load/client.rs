@@ -11,8 +11,8 @@ use wire::{
     sasl_handshake,
 };
 
-use super::access::{Access, CLIENT_ID};
-use super::login::{self, HANDSHAKE_VERSION, Session};
+use super::access::{CLIENT_ID, ConnectionConfig};
+use super::login::{self, HANDSHAKE_VERSION, SaslSession};
 use super::stream::{Stream, is_hang_up, objection};
 
 /// How long a connection may take to open.
@@ -117,8 +117,8 @@ impl Versions {
 #[derive(Debug)]
 pub struct Client {
     stream: Stream,
-    access: Access,
-    session: Option<Session>,
+    access: ConnectionConfig,
+    session: Option<SaslSession>,
     /// Whether more than ApiVersions was answered, which needs no login.
     is_admitted: bool,
     address: String,
@@ -145,7 +145,7 @@ pub(crate) fn connect(address: &str, patience: Duration) -> io::Result<TcpStream
 }
 
 /// A connection that blocks, its TLS handshake done.
-pub(super) fn open(address: &str, access: &Access) -> Result<Stream, ClientError> {
+pub(super) fn open(address: &str, access: &ConnectionConfig) -> Result<Stream, ClientError> {
     let fail = |source| ClientError::Connect { address: address.to_string(), source };
     let tcp = connect(address, CONNECT_TIMEOUT).map_err(fail)?;
     tcp.set_nodelay(true).map_err(fail)?;
@@ -177,8 +177,8 @@ impl Client {
     /// Connects, asks what the broker speaks, and logs in.
     ///
     /// # Errors
-    /// No connection, or [`ClientError::Access`].
-    pub fn connect(address: &str, access: &Access) -> Result<Client, ClientError> {
+    /// No connection, or [`ClientError::ConnectionConfig`].
+    pub fn connect(address: &str, access: &ConnectionConfig) -> Result<Client, ClientError> {
         let mut client = Client {
             stream: open(address, access)?,
             access: access.clone(),
@@ -193,14 +193,14 @@ impl Client {
         client.learn_versions()?;
         if let Some(sasl) = &access.sasl {
             let version = client.common(ApiKey::SaslAuthenticate)?;
-            client.session = Some(Session::new(sasl.clone(), access.client_id(), version));
+            client.session = Some(SaslSession::new(sasl.clone(), access.client_id(), version));
             client.log_in_if_due()?;
         }
         Ok(client)
     }
 
     /// Connects to the first of `addresses` that answers.
-    pub fn connect_any(addresses: &[String], access: &Access) -> Result<Client, ClientError> {
+    pub fn connect_any(addresses: &[String], access: &ConnectionConfig) -> Result<Client, ClientError> {
         let mut last = None;
         for address in addresses {
             match Client::connect(address, access) {
@@ -235,7 +235,7 @@ impl Client {
     }
 
     /// The connection and its login, for who goes on without blocking.
-    pub(super) fn into_parts(self) -> (Stream, Option<Session>) {
+    pub(super) fn into_parts(self) -> (Stream, Option<SaslSession>) {
         (self.stream, self.session)
     }
 

@@ -10,9 +10,9 @@ use engine::record::{BatchHeader, Records, crc_matches, payload};
 
 use super::LoadError;
 use super::check::Checker;
-use super::interval::{Clock, Counts};
+use super::interval::{Counts, LatencyKind};
 use super::plan::Acks;
-use super::run::{Run, Tally};
+use super::run::{RunContext, RunCounters};
 use super::socket::Socket;
 
 /// How long a broker may hold a fetch that has nothing to bring.
@@ -40,7 +40,7 @@ pub(super) enum Role {
 
 /// What a consumer reads.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reading<'a> {
+pub(super) struct ConsumerAssignment<'a> {
     pub(super) role: Role,
     /// Its group, whose check it feeds.
     pub(super) group: usize,
@@ -56,11 +56,11 @@ pub(super) struct Reading<'a> {
 }
 
 /// A partition that is read, and where that starts over.
-type Place = (fetch::Partition, Option<i64>);
+type FetchPosition = (fetch::Partition, Option<i64>);
 
 /// The connection to one leader.
 #[derive(Debug)]
-struct Link {
+struct FetchConnection {
     socket: Socket,
     /// The partitions read here, as they stand in the next request.
     partitions: Vec<fetch::Partition>,
@@ -77,9 +77,9 @@ struct Link {
     correlation_id: i32,
 }
 
-impl Link {
+impl FetchConnection {
     /// Gives the partition at this place back.
-    fn release(&mut self, at: usize) -> Place {
+    fn release(&mut self, at: usize) -> FetchPosition {
         (self.partitions.remove(at), self.ends.as_mut().map(|ends| ends.remove(at)))
     }
 }
@@ -92,16 +92,16 @@ pub(super) struct Consumer {
     resting: bool,
     one_way: Duration,
     /// In the order of `run.leaders`.
-    links: Vec<Option<Link>>,
+    links: Vec<Option<FetchConnection>>,
     /// What has no leader to be read from.
-    strays: Vec<Place>,
+    strays: Vec<FetchPosition>,
     out: Writer,
 }
 
 impl Consumer {
     /// A consumer without connections; it reads the partitions that are dealt to it.
-    pub(super) fn new(reading: Reading<'_>, run: &Run) -> Consumer {
-        let Reading { role, group, index, of, from, until, one_way } = reading;
+    pub(super) fn new(reading: ConsumerAssignment<'_>, run: &RunContext) -> Consumer {
+        let ConsumerAssignment { role, group, index, of, from, until, one_way } = reading;
         let mine = (0..run.plan.partitions).filter(|p| p % of == index);
         // A partition without records has no end to start over at.
         let mine = mine.filter(|p| until.is_none_or(|ends| ends[*p] > 0));
@@ -122,7 +122,7 @@ impl Consumer {
     pub(super) fn connect(&mut self, node: usize, mut socket: Socket) {
         socket.delay(self.one_way);
         self.links.resize_with(self.links.len().max(node + 1), || None);
-        self.links[node] = Some(Link {
+        self.links[node] = Some(FetchConnection {
             socket,
             partitions: Vec::new(),
             ends: matches!(self.role, Role::Again | Role::CatchUp).then(Vec::new),
@@ -139,7 +139,7 @@ impl Consumer {
     }
 
     /// Reads from their leaders what had none and has one now.
-    fn resume(&mut self, run: &Run) {
+    fn resume(&mut self, run: &RunContext) {
         for place in std::mem::take(&mut self.strays) {
             let leader = run.leaders.of(place.0.partition as usize);
             match leader.and_then(|node| self.links.get_mut(node)?.as_mut()) {
@@ -158,7 +158,7 @@ impl Consumer {
     }
 
     /// Asks for more where nothing is asked. `ends` is where partitions end, as far as answers told.
-    pub(super) fn tick(&mut self, run: &Run, tally: &mut Tally) -> Result<(), LoadError> {
+    pub(super) fn tick(&mut self, run: &RunContext, tally: &mut RunCounters) -> Result<(), LoadError> {
         if !self.strays.is_empty() {
             self.resume(run);
         }
@@ -170,7 +170,7 @@ impl Consumer {
         Ok(())
     }
 
-    fn ask(&mut self, node: usize, run: &Run, ends: &[i64]) -> Result<(), LoadError> {
+    fn ask(&mut self, node: usize, run: &RunContext, ends: &[i64]) -> Result<(), LoadError> {
         if let Some(link) = self.links[node].as_mut().filter(|_| !self.resting) {
             if link.asked_ns.is_none() && self.role == Role::ReadBack && run.plan.acks != Acks::None {
                 // Nothing more will come: what is read to its end need not be asked for again.
@@ -209,18 +209,34 @@ impl Consumer {
     }
 
     /// The kernel takes bytes again.
-    pub(super) fn writable(&mut self, node: usize, run: &Run, tally: &mut Tally) -> Result<(), LoadError> {
+    pub(super) fn writable(
+        &mut self,
+        node: usize,
+        run: &RunContext,
+        tally: &mut RunCounters,
+    ) -> Result<(), LoadError> {
         let flushed = self.links[node].as_mut().map_or(Ok(None), |link| link.socket.flush());
         flushed.map(|_| ()).or_else(|why| self.lose(node, run, tally, why.into()))
     }
 
     /// Takes answers.
-    pub(super) fn readable(&mut self, node: usize, run: &Run, tally: &mut Tally) -> Result<(), LoadError> {
+    pub(super) fn readable(
+        &mut self,
+        node: usize,
+        run: &RunContext,
+        tally: &mut RunCounters,
+    ) -> Result<(), LoadError> {
         self.take_answers(node, run, tally).or_else(|why| self.lose(node, run, tally, why))
     }
 
     /// A connection ended: what was read there goes on at whoever leads next, if there is another broker.
-    fn lose(&mut self, node: usize, run: &Run, tally: &mut Tally, why: LoadError) -> Result<(), LoadError> {
+    fn lose(
+        &mut self,
+        node: usize,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        why: LoadError,
+    ) -> Result<(), LoadError> {
         let ended = matches!(&why, LoadError::Socket(why) if why.is_end());
         if !ended || !run.leaders.are_several() {
             return Err(why);
@@ -233,7 +249,12 @@ impl Consumer {
         Ok(())
     }
 
-    fn take_answers(&mut self, node: usize, run: &Run, tally: &mut Tally) -> Result<(), LoadError> {
+    fn take_answers(
+        &mut self,
+        node: usize,
+        run: &RunContext,
+        tally: &mut RunCounters,
+    ) -> Result<(), LoadError> {
         let (role, group) = (self.role, self.group);
         let Some(link) = self.links[node].as_mut() else { return Ok(()) };
         while link.socket.fill()? {
@@ -249,7 +270,7 @@ impl Consumer {
                     move_on(link, &found, run, &mut tally.groups[group].checker)?;
                     continue;
                 }
-                let mut taking = Taking {
+                let mut taking = FetchResponseHandler {
                     run,
                     role,
                     group,
@@ -262,7 +283,7 @@ impl Consumer {
                 taking.take(frame, link.correlation_id, &mut link.partitions)?;
                 let counts = taking.counts;
                 if counts != Counts::default() && role != Role::CatchUp {
-                    tally.recorder.latency(Clock::Fetch, asked_ns, asked_ns, now_ns);
+                    tally.recorder.latency(LatencyKind::Fetch, asked_ns, asked_ns, now_ns);
                 }
                 tally.recorder.count(now_ns, counts);
                 link.socket.drop_frame();
@@ -288,7 +309,7 @@ impl Consumer {
     }
 }
 
-fn start_over(partitions: &mut [fetch::Partition], ends: &[i64], group: usize, tally: &mut Tally) {
+fn start_over(partitions: &mut [fetch::Partition], ends: &[i64], group: usize, tally: &mut RunCounters) {
     for (partition, end) in partitions.iter_mut().zip(ends) {
         if partition.fetch_offset >= *end {
             partition.fetch_offset = 0;
@@ -298,7 +319,12 @@ fn start_over(partitions: &mut [fetch::Partition], ends: &[i64], group: usize, t
 }
 
 /// Goes on where the logs of partitions adrift start now.
-fn move_on(link: &mut Link, found: &[(i32, i64)], run: &Run, checker: &mut Checker) -> Result<(), LoadError> {
+fn move_on(
+    link: &mut FetchConnection,
+    found: &[(i32, i64)],
+    run: &RunContext,
+    checker: &mut Checker,
+) -> Result<(), LoadError> {
     for lost in std::mem::take(&mut link.adrift) {
         let start = found.iter().find(|(partition, _)| *partition == lost).map(|(_, offset)| *offset);
         let start = start.ok_or(LoadError::Unexpected {
@@ -321,7 +347,7 @@ fn move_on(link: &mut Link, found: &[(i32, i64)], run: &Run, checker: &mut Check
 }
 
 /// A ListOffsets request for the starts of the partitions adrift.
-fn ask_starts(run: &Run, link: &Link, out: &mut Writer) -> Result<(), LoadError> {
+fn ask_starts(run: &RunContext, link: &FetchConnection, out: &mut Writer) -> Result<(), LoadError> {
     let version = run.offsets_version.ok_or(LoadError::NoVersion { api: ApiKey::ListOffsets })?;
     let asked = link.adrift.iter().map(|partition| list_offsets::Partition {
         partition_index: *partition,
@@ -342,7 +368,7 @@ fn ask_starts(run: &Run, link: &Link, out: &mut Writer) -> Result<(), LoadError>
 }
 
 /// Its answer: partitions and where they start.
-fn take_starts(run: &Run, frame: &[u8], correlation_id: i32) -> Result<Vec<(i32, i64)>, LoadError> {
+fn take_starts(run: &RunContext, frame: &[u8], correlation_id: i32) -> Result<Vec<(i32, i64)>, LoadError> {
     let version = run.offsets_version.ok_or(LoadError::NoVersion { api: ApiKey::ListOffsets })?;
     let mut reader = Reader::new(frame);
     let header = ResponseHeader::decode(ApiKey::ListOffsets, version, &mut reader)?;
@@ -360,7 +386,7 @@ fn take_starts(run: &Run, frame: &[u8], correlation_id: i32) -> Result<Vec<(i32,
     Ok(found)
 }
 
-fn encode(run: &Run, link: &Link, role: Role, out: &mut Writer) {
+fn encode(run: &RunContext, link: &FetchConnection, role: Role, out: &mut Writer) {
     let asked = match role {
         Role::ReadBack if run.plan.acks != Acks::None => link.partitions.len().min(READ_BACK_PARTITIONS),
         _ => link.partitions.len(),
@@ -390,18 +416,18 @@ fn encode(run: &Run, link: &Link, role: Role, out: &mut Writer) {
 }
 
 /// One answer that is being taken.
-struct Taking<'a> {
-    run: &'a Run,
+struct FetchResponseHandler<'a> {
+    run: &'a RunContext,
     role: Role,
     group: usize,
-    tally: &'a mut Tally,
+    tally: &'a mut RunCounters,
     now_ns: u64,
     counts: Counts,
     adrift: &'a mut Vec<i32>,
     refused: &'a mut Vec<i32>,
 }
 
-impl Taking<'_> {
+impl FetchResponseHandler<'_> {
     /// Moves the partitions' offsets on and checks what came.
     fn take(
         &mut self,
@@ -464,7 +490,7 @@ impl Taking<'_> {
     }
 
     fn check(&mut self, header: &BatchHeader, batch: &[u8], partition: &fetch::Partition) {
-        let Tally { groups, recorder, .. } = &mut *self.tally;
+        let RunCounters { groups, recorder, .. } = &mut *self.tally;
         let checker = &mut groups[self.group].checker;
         let records = if crc_matches(batch) { payload(batch, INFLATED_BYTES_MAX).ok() } else { None };
         let Some(records) = records else {
@@ -489,7 +515,7 @@ impl Taking<'_> {
             if let Some(stamp) = checker.record(partition.partition as usize, value)
                 && self.role == Role::Tail
             {
-                recorder.latency(Clock::EndToEnd, stamp.planned_ns, stamp.planned_ns, self.now_ns);
+                recorder.latency(LatencyKind::EndToEnd, stamp.planned_ns, stamp.planned_ns, self.now_ns);
             }
         }
         if self.role == Role::CatchUp {

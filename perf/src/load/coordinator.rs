@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use wire::{ErrorCode, Message, RequestHeader, Writer, find_coordinator, init_producer_id};
 
 use super::LoadError;
-use super::access::Access;
+use super::access::ConnectionConfig;
 use super::client::{Client, ClientError, host_port};
 use super::plan::TRANSACTION_TIME_MAX;
-use super::run::Run;
+use super::run::RunContext;
 use super::socket::{Socket, SocketError};
 
 /// How long a coordinator may take to be there: the first question creates its topic.
@@ -31,7 +31,7 @@ pub(super) fn is_passing(code: ErrorCode) -> bool {
 }
 
 #[derive(Debug)]
-enum Link {
+enum CoordinatorConnection {
     Up(Box<Socket>),
     /// On a thread of its own: other producers go on meanwhile.
     Sought(Receiver<Result<Client, ClientError>>),
@@ -42,7 +42,7 @@ enum Link {
 #[derive(Debug)]
 pub(super) struct Coordinator {
     id: String,
-    link: Link,
+    link: CoordinatorConnection,
     request: Writer,
     /// When the request is to leave; `None` once it has.
     due_ns: Option<u64>,
@@ -50,7 +50,7 @@ pub(super) struct Coordinator {
 
 impl Coordinator {
     /// Finds it, and gets a producer id and its epoch (blocking).
-    pub(super) fn connect(id: &str, run: &Run) -> Result<(Coordinator, (i64, i16)), LoadError> {
+    pub(super) fn connect(id: &str, run: &RunContext) -> Result<(Coordinator, (i64, i16)), LoadError> {
         let request = init_producer_id::Request {
             transactional_id: Some(id),
             transaction_timeout_ms: 2 * TRANSACTION_TIME_MAX.as_millis() as i32,
@@ -69,7 +69,7 @@ impl Coordinator {
     }
 
     /// Takes the next request; [`Coordinator::answer`] sends it.
-    pub(super) fn ask<'q, Q: Message<'q>>(&mut self, run: &Run, api_version: i16, request: &Q) {
+    pub(super) fn ask<'q, Q: Message<'q>>(&mut self, run: &RunContext, api_version: i16, request: &Q) {
         let client_id = Some(run.plan.access.client_id().into());
         self.request.clear();
         RequestHeader { api_key: Q::KEY, api_version, correlation_id: 0, client_id }
@@ -78,7 +78,12 @@ impl Coordinator {
     }
 
     /// The request was refused: it is sent again if that may help.
-    pub(super) fn refused(&mut self, run: &Run, code: ErrorCode, now_ns: u64) -> Result<(), LoadError> {
+    pub(super) fn refused(
+        &mut self,
+        run: &RunContext,
+        code: ErrorCode,
+        now_ns: u64,
+    ) -> Result<(), LoadError> {
         self.due_ns = Some(now_ns + BACKOFF_NS);
         match code {
             ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => self.seek(run),
@@ -88,8 +93,8 @@ impl Coordinator {
     }
 
     /// Moves the request on; its answer once that is here.
-    pub(super) fn answer(&mut self, run: &Run, now_ns: u64) -> Result<Option<Vec<u8>>, LoadError> {
-        if let Link::Sought(found) = &self.link
+    pub(super) fn answer(&mut self, run: &RunContext, now_ns: u64) -> Result<Option<Vec<u8>>, LoadError> {
+        if let CoordinatorConnection::Sought(found) = &self.link
             && let Ok(client) = found.try_recv()
         {
             (self.link, self.due_ns) = (link(client?, run)?, Some(0));
@@ -101,7 +106,7 @@ impl Coordinator {
     }
 
     fn exchange(&mut self, now_ns: u64) -> Result<Option<Vec<u8>>, SocketError> {
-        let Link::Up(socket) = &mut self.link else { return Ok(None) };
+        let CoordinatorConnection::Up(socket) = &mut self.link else { return Ok(None) };
         if socket.is_idle() && self.due_ns.take_if(|due_ns| *due_ns <= now_ns).is_some() {
             socket.send(|outgoing| outgoing.head.extend_from_slice(self.request.head()))?;
         }
@@ -111,7 +116,7 @@ impl Coordinator {
         Ok(answer.inspect(|_| socket.drop_frame()))
     }
 
-    fn seek(&mut self, run: &Run) -> Result<(), LoadError> {
+    fn seek(&mut self, run: &RunContext) -> Result<(), LoadError> {
         let (tell, found) = sync_channel(1);
         let (id, brokers, access) = (self.id.clone(), run.leaders.addresses(), run.plan.access.clone());
         std::thread::Builder::new().name("coordinator".to_owned()).spawn(move || {
@@ -119,18 +124,18 @@ impl Coordinator {
             // A run that is over asks no more.
             let _ = tell.send(patiently(|| find(&id, &brokers, &access)));
         })?;
-        self.link = Link::Sought(found);
+        self.link = CoordinatorConnection::Sought(found);
         Ok(())
     }
 }
 
-fn link(client: Client, run: &Run) -> Result<Link, LoadError> {
+fn link(client: Client, run: &RunContext) -> Result<CoordinatorConnection, LoadError> {
     let mut socket = Socket::of(client.into_parts(), ANSWER_BYTES_MAX)?;
     socket.delay(run.plan.rtt / 2);
-    Ok(Link::Up(Box::new(socket)))
+    Ok(CoordinatorConnection::Up(Box::new(socket)))
 }
 
-fn find(id: &str, brokers: &[String], access: &Access) -> Result<Client, ClientError> {
+fn find(id: &str, brokers: &[String], access: &ConnectionConfig) -> Result<Client, ClientError> {
     let mut client = Client::connect_any(brokers, access)?;
     let request = find_coordinator::Request {
         key: id,

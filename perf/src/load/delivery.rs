@@ -15,14 +15,14 @@ use wire::{
 };
 
 use super::LoadError;
+use super::batch_template::BatchTemplate;
 use super::clock::now_ns;
 use super::coordinator::{BACKOFF_NS, is_passing};
-use super::image::Image;
-use super::interval::{Clock, Counts};
+use super::interval::{Counts, LatencyKind};
 use super::plan::Acks;
-use super::run::{Run, Tally};
+use super::run::{RunContext, RunCounters};
 use super::socket::{Socket, SocketError};
-use super::waiting::{Batch, Waiting};
+use super::waiting::{Batch, WaitingBatches};
 
 /// `timeout.ms` of a produce request: Kafka's `request.timeout.ms`.
 const PRODUCE_TIMEOUT_MS: i32 = 30_000;
@@ -33,7 +33,7 @@ const WAITING_BYTES_MAX: usize = 128 << 20;
 
 /// The connection to one leader.
 #[derive(Debug)]
-struct Link {
+struct ProduceConnection {
     socket: Socket,
     inflight: VecDeque<Batch>,
     /// Since when it could take a batch.
@@ -43,7 +43,7 @@ struct Link {
     turn: usize,
 }
 
-impl Link {
+impl ProduceConnection {
     fn is_free(&self, depth: usize) -> bool {
         self.inflight.len() < depth && self.socket.is_idle()
     }
@@ -60,17 +60,17 @@ pub(super) struct Delivery {
     /// Whether a batch that arrives twice is there once.
     numbered: bool,
     /// In the order of `run.leaders`.
-    links: Vec<Option<Link>>,
+    links: Vec<Option<ProduceConnection>>,
     one_way: Duration,
-    waiting: Waiting,
+    waiting: WaitingBatches,
     /// Images and lists of times that are free to be used again.
-    pub(super) images: Vec<Image>,
+    pub(super) images: Vec<BatchTemplate>,
     pub(super) times: Vec<Vec<u64>>,
     out: Writer,
 }
 
 impl Delivery {
-    pub(super) fn new(producer: usize, run: &Run) -> Delivery {
+    pub(super) fn new(producer: usize, run: &RunContext) -> Delivery {
         Delivery {
             producer,
             transactional_id: run.plan.transaction.map(|_| run.transactional_id(producer)),
@@ -78,7 +78,7 @@ impl Delivery {
             numbered: run.plan.idempotence,
             links: Vec::new(),
             one_way: Duration::ZERO,
-            waiting: Waiting::default(),
+            waiting: WaitingBatches::default(),
             images: Vec::new(),
             times: Vec::new(),
             out: Writer::new(),
@@ -91,11 +91,12 @@ impl Delivery {
         self.links.resize_with(self.links.len().max(node + 1), || None);
         // Producers start at different partitions, or all would fill the same one.
         let turn = self.producer;
-        let link = Link { socket, inflight: VecDeque::new(), free_ns: 0, correlation_id: 0, turn };
+        let link =
+            ProduceConnection { socket, inflight: VecDeque::new(), free_ns: 0, correlation_id: 0, turn };
         self.links[node] = Some(link);
     }
 
-    fn link(&self, node: usize) -> Option<&Link> {
+    fn link(&self, node: usize) -> Option<&ProduceConnection> {
         self.links.get(node)?.as_ref()
     }
 
@@ -120,18 +121,18 @@ impl Delivery {
     }
 
     /// Whether new batches of a partition can be sent: it has a leader, and none of its older ones wait.
-    pub(super) fn is_led(&self, run: &Run, partition: usize) -> bool {
+    pub(super) fn is_led(&self, run: &RunContext, partition: usize) -> bool {
         run.leaders.of(partition).is_some() && !self.waiting.holds(partition)
     }
 
     /// Since when the leader's connection is free; `None` while it is not.
-    pub(super) fn free_since(&self, run: &Run, partition: usize) -> Option<u64> {
+    pub(super) fn free_since(&self, run: &RunContext, partition: usize) -> Option<u64> {
         let link = self.link(run.leaders.of(partition)?)?;
         link.is_free(run.plan.depth).then_some(link.free_ns)
     }
 
     /// In a closed loop: the partition of this leader whose turn it is, if the connection is free. Older batches go first.
-    pub(super) fn turn(&mut self, run: &Run, node: usize) -> Option<usize> {
+    pub(super) fn turn(&mut self, run: &RunContext, node: usize) -> Option<usize> {
         let partitions = run.leaders.led(node);
         let link = self.links.get_mut(node)?.as_mut()?;
         let mut waiting = self.waiting.firsts().filter_map(|(_, batch)| run.leaders.of(batch.partition));
@@ -143,7 +144,7 @@ impl Delivery {
     }
 
     /// Whether one more full batch may wait for its leader.
-    pub(super) fn has_room(&self, run: &Run) -> bool {
+    pub(super) fn has_room(&self, run: &RunContext) -> bool {
         let batches = WAITING_BYTES_MAX / run.plan.producers / run.plan.batch_bytes;
         self.waiting.len() < batches.max(1)
     }
@@ -154,7 +155,12 @@ impl Delivery {
     }
 
     /// Sends a batch to its leader, whose connection is free.
-    pub(super) fn send(&mut self, run: &Run, tally: &mut Tally, mut batch: Batch) -> Result<(), LoadError> {
+    pub(super) fn send(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        mut batch: Batch,
+    ) -> Result<(), LoadError> {
         let node = run.leaders.of(batch.partition).expect("its connection is free");
         let link = self.links[node].as_mut().expect("it is free");
         link.correlation_id = link.correlation_id.wrapping_add(1);
@@ -189,8 +195,8 @@ impl Delivery {
     /// Sends what waits and has a leader now.
     pub(super) fn send_waiting(
         &mut self,
-        run: &Run,
-        tally: &mut Tally,
+        run: &RunContext,
+        tally: &mut RunCounters,
         now_ns: u64,
     ) -> Result<(), LoadError> {
         if now_ns < self.backoff_until_ns {
@@ -204,7 +210,7 @@ impl Delivery {
         }
     }
 
-    fn can_leave(&self, run: &Run, batch: &Batch) -> bool {
+    fn can_leave(&self, run: &RunContext, batch: &Batch) -> bool {
         // What left behind it is refused too and comes back: until then it would be out of order.
         let behind =
             |sent: &Batch| sent.partition == batch.partition && sent.first_sequence > batch.first_sequence;
@@ -213,7 +219,13 @@ impl Delivery {
     }
 
     /// A connection ended.
-    fn lose(&mut self, node: usize, run: &Run, tally: &mut Tally, why: SocketError) -> Result<(), LoadError> {
+    fn lose(
+        &mut self,
+        node: usize,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        why: SocketError,
+    ) -> Result<(), LoadError> {
         if !run.leaders.are_several() || run.plan.acks == Acks::None || !why.is_end() {
             return Err(why.into());
         }
@@ -234,8 +246,8 @@ impl Delivery {
     pub(super) fn writable(
         &mut self,
         node: usize,
-        run: &Run,
-        tally: &mut Tally,
+        run: &RunContext,
+        tally: &mut RunCounters,
         now_ns: u64,
     ) -> Result<(), LoadError> {
         let Some(link) = self.links[node].as_mut().filter(|link| !link.socket.has_sent_all()) else {
@@ -253,14 +265,24 @@ impl Delivery {
     }
 
     /// Takes answers.
-    pub(super) fn readable(&mut self, node: usize, run: &Run, tally: &mut Tally) -> Result<(), LoadError> {
+    pub(super) fn readable(
+        &mut self,
+        node: usize,
+        run: &RunContext,
+        tally: &mut RunCounters,
+    ) -> Result<(), LoadError> {
         match self.take_answers(node, run, tally) {
             Err(LoadError::Socket(why)) => self.lose(node, run, tally, why),
             taken => taken,
         }
     }
 
-    fn take_answers(&mut self, node: usize, run: &Run, tally: &mut Tally) -> Result<(), LoadError> {
+    fn take_answers(
+        &mut self,
+        node: usize,
+        run: &RunContext,
+        tally: &mut RunCounters,
+    ) -> Result<(), LoadError> {
         let Some(link) = self.links[node].as_mut() else { return Ok(()) };
         while link.socket.fill()? {
             let now_ns = now_ns();
@@ -321,7 +343,7 @@ impl Delivery {
     }
 
     /// Gives up what is not acknowledged at `now_ns`.
-    pub(super) fn abandon(&mut self, run: &Run, tally: &mut Tally, now_ns: u64) {
+    pub(super) fn abandon(&mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64) {
         let carried = self.links.iter_mut().flatten().flat_map(|link| link.inflight.drain(..));
         for batch in self.waiting.drain().chain(carried) {
             give_up(&batch, self.producer, run, now_ns, tally);
@@ -330,7 +352,7 @@ impl Delivery {
 }
 
 /// Nobody knows what became of a batch.
-fn give_up(batch: &Batch, producer: usize, run: &Run, now_ns: u64, tally: &mut Tally) {
+fn give_up(batch: &Batch, producer: usize, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
     let end = batch.first_sequence + batch.records;
     tally.ledger(batch.partition, producer).unsure.push(batch.first_sequence..end);
     if batch.refused.is_err() {
@@ -342,13 +364,13 @@ fn give_up(batch: &Batch, producer: usize, run: &Run, now_ns: u64, tally: &mut T
 }
 
 /// Times a request that ended at `now_ns`.
-fn time(sent: &Batch, run: &Run, now_ns: u64, tally: &mut Tally) {
+fn time(sent: &Batch, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
     let due_ns = sent.planned.first().copied().unwrap_or(sent.sent_ns);
     if run.leaders.were_missed(sent.partition, due_ns) {
         tally.waited(sent.partition, now_ns.saturating_sub(due_ns));
     }
     for &planned_ns in &sent.planned {
-        tally.recorder.latency(Clock::Response, planned_ns, planned_ns, now_ns);
+        tally.recorder.latency(LatencyKind::Response, planned_ns, planned_ns, now_ns);
     }
     if sent.sent_ns == 0 {
         return;
@@ -358,12 +380,12 @@ fn time(sent: &Batch, run: &Run, now_ns: u64, tally: &mut Tally) {
     let from_ns = tally.window_start_ns().min(now_ns).max(sent.sent_ns);
     let planned_ns = sent.planned.first().copied().unwrap_or(from_ns);
     if sent.planned.is_empty() {
-        tally.recorder.latency(Clock::Response, planned_ns, sent.sent_ns, now_ns);
+        tally.recorder.latency(LatencyKind::Response, planned_ns, sent.sent_ns, now_ns);
     }
-    tally.recorder.latency(Clock::Service, planned_ns, sent.sent_ns, now_ns);
+    tally.recorder.latency(LatencyKind::Service, planned_ns, sent.sent_ns, now_ns);
 }
 
-fn acknowledge(sent: &Batch, base_offset: i64, run: &Run, now_ns: u64, tally: &mut Tally) {
+fn acknowledge(sent: &Batch, base_offset: i64, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
     time(sent, run, now_ns, tally);
     let counts = Counts { records_in: sent.records, bytes_in: sent.bytes, ..Counts::default() };
     tally.recorder.count(now_ns, counts);
@@ -372,7 +394,13 @@ fn acknowledge(sent: &Batch, base_offset: i64, run: &Run, now_ns: u64, tally: &m
     *end = (*end).max(base_offset + sent.records as i64);
 }
 
-fn encode(run: &Run, transactional_id: Option<&str>, batch: &Batch, batch_bytes: usize, out: &mut Writer) {
+fn encode(
+    run: &RunContext,
+    transactional_id: Option<&str>,
+    batch: &Batch,
+    batch_bytes: usize,
+    out: &mut Writer,
+) {
     let records = Records::Splice { bytes: batch_bytes };
     let partitions = [produce::PartitionData { index: batch.partition as i32, records }];
     let topics = [produce::TopicData {
@@ -396,13 +424,13 @@ fn encode(run: &Run, transactional_id: Option<&str>, batch: &Batch, batch_bytes:
     header.frame(&request, out);
 }
 
-struct Answer {
+struct ProduceAck {
     correlation_id: i32,
     error: ErrorCode,
     base_offset: i64,
 }
 
-fn answer(run: &Run, frame: &[u8]) -> Result<Answer, LoadError> {
+fn answer(run: &RunContext, frame: &[u8]) -> Result<ProduceAck, LoadError> {
     let version = run.produce_version;
     let mut reader = Reader::new(frame);
     let header = ResponseHeader::decode(ApiKey::Produce, version, &mut reader)?;
@@ -410,7 +438,7 @@ fn answer(run: &Run, frame: &[u8]) -> Result<Answer, LoadError> {
     let partition = response.responses.iter().next().and_then(|t| t.partition_responses.iter().next());
     let partition =
         partition.ok_or(LoadError::Unexpected { what: "a Produce response without a partition" })?;
-    Ok(Answer {
+    Ok(ProduceAck {
         correlation_id: header.correlation_id,
         error: partition.error_code,
         base_offset: partition.base_offset,

@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use super::LoadError;
-use super::drive::Drive;
-use super::leaders::Scout;
+use super::event_loop::EventLoop;
+use super::leaders::MetadataRefresh;
 use super::outcome::Failover;
 
 /// How long no broker at all may answer before the run ends.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-impl Drive<'_> {
+impl EventLoop<'_> {
     /// Takes note of leaders that are gone, and of new ones as soon as they are known.
     pub(super) fn find_leaders(&mut self, now_ns: u64) -> Result<(), LoadError> {
         for (partition, node) in self.tally.strays.drain(..) {
             self.run.leaders.lose(partition, node);
         }
         let since_ns = *self.missing_since_ns.get_or_insert(now_ns);
-        if let Some(found) = self.scout.as_ref().and_then(Scout::back) {
+        if let Some(found) = self.scout.as_ref().and_then(MetadataRefresh::back) {
             self.scout = None;
             match found {
                 Ok(view) => {
@@ -33,7 +33,8 @@ impl Drive<'_> {
         if !self.run.leaders.are_missing() {
             self.missing_since_ns = None;
         } else if self.scout.is_none() {
-            self.scout = Some(Scout::send(&self.run.plan.topic, &self.run.plan.access, &self.run.leaders)?);
+            self.scout =
+                Some(MetadataRefresh::send(&self.run.plan.topic, &self.run.plan.access, &self.run.leaders)?);
         }
         Ok(())
     }

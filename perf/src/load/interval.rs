@@ -27,7 +27,7 @@ pub fn interval_length(run: Duration) -> Duration {
 
 /// Which latency a sample belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Clock {
+pub enum LatencyKind {
     /// Planned send → acknowledgement; one sample a record (a request in a closed loop).
     Response,
     /// Actual send → acknowledgement; one sample a request.
@@ -38,7 +38,7 @@ pub enum Clock {
     Fetch,
 }
 
-/// Latency in nanoseconds, one histogram per [`Clock`] that has samples. Create them with [`latency_histogram`].
+/// Latency in nanoseconds, one histogram per [`LatencyKind`] that has samples. Create them with [`latency_histogram`].
 #[derive(Debug, Clone, Default)]
 pub struct LatencySet {
     /// From the planned send to the acknowledgement. In a closed loop it equals the service time.
@@ -55,22 +55,22 @@ pub struct LatencySet {
 impl LatencySet {
     /// The samples of one clock.
     #[must_use]
-    pub fn of(&self, clock: Clock) -> Option<&Histogram<u64>> {
+    pub fn of(&self, clock: LatencyKind) -> Option<&Histogram<u64>> {
         match clock {
-            Clock::Response => self.produce_response.as_ref(),
-            Clock::Service => self.produce_service.as_ref(),
-            Clock::EndToEnd => self.end_to_end.as_ref(),
-            Clock::Fetch => self.fetch.as_ref(),
+            LatencyKind::Response => self.produce_response.as_ref(),
+            LatencyKind::Service => self.produce_service.as_ref(),
+            LatencyKind::EndToEnd => self.end_to_end.as_ref(),
+            LatencyKind::Fetch => self.fetch.as_ref(),
         }
     }
 
     /// Where its samples go.
-    pub fn of_mut(&mut self, clock: Clock) -> &mut Histogram<u64> {
+    pub fn of_mut(&mut self, clock: LatencyKind) -> &mut Histogram<u64> {
         let of = match clock {
-            Clock::Response => &mut self.produce_response,
-            Clock::Service => &mut self.produce_service,
-            Clock::EndToEnd => &mut self.end_to_end,
-            Clock::Fetch => &mut self.fetch,
+            LatencyKind::Response => &mut self.produce_response,
+            LatencyKind::Service => &mut self.produce_service,
+            LatencyKind::EndToEnd => &mut self.end_to_end,
+            LatencyKind::Fetch => &mut self.fetch,
         };
         of.get_or_insert_with(latency_histogram)
     }

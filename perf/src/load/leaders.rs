@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
 use super::LoadError;
-use super::access::Access;
+use super::access::ConnectionConfig;
 use super::client::{self, Client, ClientError};
 use super::setup::{NOBODY, TopicView, look_at_topic};
 
@@ -128,11 +128,15 @@ impl Leaders {
 
 /// A question for the leaders that is under way.
 #[derive(Debug)]
-pub(super) struct Scout(Receiver<Result<TopicView, ClientError>>);
+pub(super) struct MetadataRefresh(Receiver<Result<TopicView, ClientError>>);
 
-impl Scout {
+impl MetadataRefresh {
     /// Asks on a thread of its own.
-    pub(super) fn send(topic: &str, access: &Access, leaders: &Leaders) -> std::io::Result<Scout> {
+    pub(super) fn send(
+        topic: &str,
+        access: &ConnectionConfig,
+        leaders: &Leaders,
+    ) -> std::io::Result<MetadataRefresh> {
         let (tell, told) = sync_channel(1);
         let (topic, access, addresses) = (topic.to_string(), access.clone(), leaders.addresses());
         std::thread::Builder::new().name("leaders".to_string()).spawn(move || {
@@ -140,7 +144,7 @@ impl Scout {
             // A run that is over asks no more.
             let _ = tell.send(look(&topic, &access, &addresses));
         })?;
-        Ok(Scout(told))
+        Ok(MetadataRefresh(told))
     }
 
     /// What it found, once it is back.
@@ -150,7 +154,7 @@ impl Scout {
 }
 
 /// The leaders that take connections. Until a dead broker is declared dead, Metadata goes on naming it.
-fn look(topic: &str, access: &Access, addresses: &[String]) -> Result<TopicView, ClientError> {
+fn look(topic: &str, access: &ConnectionConfig, addresses: &[String]) -> Result<TopicView, ClientError> {
     let mut client = Client::connect_any(addresses, access)?;
     let mut view = look_at_topic(&mut client, topic)?;
     let leads = |id: &i32| view.leaders.contains(id);

@@ -1,6 +1,6 @@
 //! The logins of one connection, as frames: the first, and the next before each runs out (KIP-368).
 //!
-//! Whoever owns the connection calls [`Session::begin`], sends that frame, and hands each answer to [`Session::step`]
+//! Whoever owns the connection calls [`SaslSession::begin`], sends that frame, and hands each answer to [`SaslSession::step`]
 //! until it has nothing more to send. No other request may leave meanwhile.
 
 use std::path::PathBuf;
@@ -45,7 +45,7 @@ pub enum LoginError {
 
 /// Where a connection stands with its login.
 #[derive(Debug)]
-pub(super) struct Session {
+pub(super) struct SaslSession {
     sasl: Sasl,
     client_id: String,
     /// Of SaslAuthenticate.
@@ -57,10 +57,10 @@ pub(super) struct Session {
     due_ns: Option<u64>,
 }
 
-impl Session {
+impl SaslSession {
     /// One whose first login is due.
-    pub(super) fn new(sasl: Sasl, client_id: &str, version: i16) -> Session {
-        Session {
+    pub(super) fn new(sasl: Sasl, client_id: &str, version: i16) -> SaslSession {
+        SaslSession {
             sasl,
             client_id: client_id.to_owned(),
             version,

@@ -37,6 +37,7 @@
 //! - All times are CLOCK_MONOTONIC nanoseconds, so they are comparable between processes on one machine.
 
 pub mod access;
+mod batch_template;
 pub mod check;
 pub mod client;
 pub mod clock;
@@ -45,9 +46,9 @@ mod coordinator;
 pub(crate) mod cpus;
 mod delay;
 mod delivery;
-mod drive;
+mod event_loop;
 mod failover;
-mod image;
+mod first_write;
 pub mod interval;
 mod keys;
 mod leaders;
@@ -66,15 +67,14 @@ pub mod setup;
 mod socket;
 pub mod stamp;
 mod stream;
-mod touch;
 mod transaction;
 mod waiting;
 pub mod warm;
 
-pub use drive::{run, run_tracking_topic};
+pub use event_loop::{run, run_tracking_topic};
 pub use login::LoginError;
 pub use outcome::{Failover, Outcome, Phase, Progress};
-pub use prepare::{CALIBRATION, Setup};
+pub use prepare::{CALIBRATION, SetupTimes};
 pub use producer::LATE_NS;
 pub use socket::SocketError;
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 
 use super::LoadError;
-use super::check::Findings;
+use super::check::DataCheckCounts;
 use super::interval::Counts;
 use super::plan::Pace;
-use super::prepare::Setup;
-use super::recorder::{Commits, Measured};
+use super::prepare::SetupTimes;
+use super::recorder::{Commits, Measurements};
 use super::warm::WarmUp;
 
 /// What a run is doing.
@@ -65,11 +65,11 @@ pub struct Failover {
 #[derive(Debug)]
 pub struct Outcome {
     /// Figures of the window.
-    pub measured: Measured,
+    pub measured: Measurements,
     /// With transactions: their protocol, 1 or 2, and those of the window.
     pub transactions: Option<(u8, Commits)>,
     /// The data check, over everything sent.
-    pub findings: Findings,
+    pub findings: DataCheckCounts,
     /// Whether what was sent was also read.
     pub checked: bool,
     /// Records sent, warm-up included.
@@ -89,7 +89,7 @@ pub struct Outcome {
     /// What the warm-up saw, where a rule ended it.
     pub warm_up: Option<WarmUp>,
     /// What making the topic ready took.
-    pub setup: Setup,
+    pub setup: SetupTimes,
     /// How records were sent: what the plan says, a share of the maximum as the rate that it was.
     pub pace: Pace,
     /// The maximum that it is a share of, records per second.

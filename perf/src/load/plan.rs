@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::access::Access;
+use super::access::ConnectionConfig;
 pub use super::keys::KeySpread;
 pub use super::schedule::{Arrivals, Stage};
 use super::stamp::STAMP_BYTES;
@@ -147,29 +147,29 @@ impl Pace {
 /// What an acknowledgement promises.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
-pub enum Promise {
+pub enum TopicDurability {
     /// Flush before acknowledging, so that records survive a power loss.
     Durable,
     /// Flush later, as Kafka does by default; records survive a broker crash but not a power loss.
     Relaxed,
 }
 
-impl Promise {
+impl TopicDurability {
     /// The topic's `flush.messages` for it.
     #[must_use]
     pub fn flush_messages(self) -> i64 {
         match self {
-            Promise::Durable => 1,
-            Promise::Relaxed => i64::MAX,
+            TopicDurability::Durable => 1,
+            TopicDurability::Relaxed => i64::MAX,
         }
     }
 }
 
-impl std::fmt::Display for Promise {
+impl std::fmt::Display for TopicDurability {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Promise::Durable => "durable",
-            Promise::Relaxed => "relaxed",
+            TopicDurability::Durable => "durable",
+            TopicDurability::Relaxed => "relaxed",
         })
     }
 }
@@ -237,7 +237,7 @@ pub struct Plan {
     /// Bootstrap addresses, `host:port`.
     pub brokers: Vec<String>,
     /// How connections to them are made.
-    pub access: Access,
+    pub access: ConnectionConfig,
     /// The topic; made by the run.
     pub topic: String,
     /// Configs of the topic, under Kafka's names.
@@ -494,6 +494,6 @@ impl Plan {
     /// Bytes of keys and values that a record has in the mean.
     #[must_use]
     pub fn record_bytes_mean(&self) -> f64 {
-        self.sizes.mean() + if self.keys > 0 { super::image::KEY_BYTES as f64 } else { 0.0 }
+        self.sizes.mean() + if self.keys > 0 { super::batch_template::KEY_BYTES as f64 } else { 0.0 }
     }
 }

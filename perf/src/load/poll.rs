@@ -19,7 +19,7 @@ pub(super) struct Poll {
 
 /// One socket's news.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ready {
+pub(super) struct SocketEvent {
     pub(super) token: usize,
     pub(super) readable: bool,
     pub(super) writable: bool,
@@ -37,12 +37,12 @@ impl Poll {
 
     /// What is ready now. Never waits: the generator owns its core, and a sleep would cost more than
     /// the latencies that it measures.
-    pub(super) fn now(&self, ready: &mut Vec<Ready>) -> io::Result<()> {
+    pub(super) fn now(&self, ready: &mut Vec<SocketEvent>) -> io::Result<()> {
         self.within(Duration::ZERO, ready)
     }
 
     /// What is ready now, or becomes so within `nap`.
-    pub(super) fn within(&self, nap: Duration, ready: &mut Vec<Ready>) -> io::Result<()> {
+    pub(super) fn within(&self, nap: Duration, ready: &mut Vec<SocketEvent>) -> io::Result<()> {
         ready.clear();
         let mut events = [MaybeUninit::<Event>::uninit(); EVENTS_MAX];
         let nap = Timespec { tv_sec: nap.as_secs() as i64, tv_nsec: nap.subsec_nanos().into() };
@@ -54,7 +54,7 @@ impl Poll {
         for event in events.iter() {
             let flags = event.flags;
             let ended = flags.intersects(EventFlags::ERR | EventFlags::HUP | EventFlags::RDHUP);
-            ready.push(Ready {
+            ready.push(SocketEvent {
                 token: event.data.u64() as usize,
                 readable: ended || flags.contains(EventFlags::IN),
                 writable: flags.contains(EventFlags::OUT),

@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use super::LoadError;
 use super::clock::now_ns;
-use super::drive::Drive;
+use super::event_loop::EventLoop;
+use super::first_write::touch;
 use super::outcome::Phase;
 use super::plan::Pace;
-use super::touch::touch;
 
 /// How long the closed loop runs that finds the maximum, of which a plan takes a share. Its second half counts.
 pub const CALIBRATION: Duration = Duration::from_secs(6);
 
 /// What making the topic ready took, each from the request that creates it, milliseconds.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct Setup {
+pub struct SetupTimes {
     /// Until the request was answered.
     pub created_ms: f64,
     /// Until every partition had a leader.
@@ -26,7 +26,7 @@ pub struct Setup {
     pub touched_ms: f64,
 }
 
-impl Drive<'_> {
+impl EventLoop<'_> {
     /// Prepares the topic; from here on, the load's own pace and bytes count.
     pub(super) fn prepare(&mut self) -> Result<(), LoadError> {
         self.touch_all()?;

@@ -10,13 +10,13 @@ use std::rc::Rc;
 use wire::ErrorCode;
 
 use super::LoadError;
+use super::batch_template::{BatchProducer, BatchTemplate, KEY_BYTES};
 use super::delivery::Delivery;
-use super::image::{Image, KEY_BYTES, Sender};
-use super::interval::{Clock, Counts};
+use super::interval::{Counts, LatencyKind};
 use super::plan::{Acks, Pace};
 use super::random::Random;
-use super::run::{Run, Tally};
-use super::schedule::{Schedule, Shape, Stage};
+use super::run::{RunContext, RunCounters};
+use super::schedule::{Schedule, ScheduleSpec, Stage};
 use super::stamp::Stamp;
 use super::transaction::{NextRecord, Transactor};
 use super::waiting::Batch;
@@ -26,8 +26,8 @@ pub const LATE_NS: u64 = 1_000_000;
 
 /// A batch that is being filled.
 #[derive(Debug)]
-struct Open {
-    image: Image,
+struct OpenBatch {
+    image: BatchTemplate,
     /// Planned time of each record, in an open loop.
     planned: Vec<u64>,
     first_planned_ns: u64,
@@ -39,7 +39,7 @@ struct Open {
 
 /// The next record, drawn before it is known whether it fits.
 #[derive(Clone, Copy, Debug)]
-struct Draw {
+struct PendingRecord {
     value_bytes: usize,
     key: u64,
 }
@@ -52,10 +52,10 @@ pub(super) struct Producer {
     pub(super) way: Delivery,
     schedule: Option<Schedule>,
     random: Random,
-    draw: Draw,
+    draw: PendingRecord,
     /// Keys drawn so far.
     drawn: u64,
-    open: Vec<Option<Open>>,
+    open: Vec<Option<OpenBatch>>,
     /// Open batches by age: partition and first sequence (another one means that it has left).
     ages: VecDeque<(usize, u64)>,
     sticky: usize,
@@ -69,7 +69,7 @@ impl Producer {
     /// A producer without connections.
     pub(super) fn new(
         index: usize,
-        run: &Run,
+        run: &RunContext,
         identity: Option<(i64, i16)>,
         transactor: Option<Transactor>,
     ) -> Producer {
@@ -100,11 +100,11 @@ impl Producer {
     }
 
     /// Begins an open loop at `start_ns`; its stages begin with the window at `window_ns`.
-    pub(super) fn start(&mut self, run: &Run, start_ns: u64, window_ns: u64) {
+    pub(super) fn start(&mut self, run: &RunContext, start_ns: u64, window_ns: u64) {
         if let Pace::Open { records_per_s, arrivals } = run.pace {
             let mine = |rate: f64| rate / run.plan.producers as f64;
             let stage = |s: &Stage| Stage { records_per_s: mine(s.records_per_s), ..*s };
-            let shape = Shape {
+            let shape = ScheduleSpec {
                 records_per_s: mine(records_per_s),
                 stages: run.plan.stages.iter().map(stage).collect(),
                 stages_ns: window_ns,
@@ -119,8 +119,8 @@ impl Producer {
     /// `end_ns` are never sent; in a closed loop nothing is, from then on.
     pub(super) fn tick(
         &mut self,
-        run: &Run,
-        tally: &mut Tally,
+        run: &RunContext,
+        tally: &mut RunCounters,
         now_ns: u64,
         end_ns: u64,
     ) -> Result<(), LoadError> {
@@ -135,7 +135,13 @@ impl Producer {
     }
 
     /// Begins and ends transactions.
-    fn transact(&mut self, run: &Run, tally: &mut Tally, now_ns: u64, end_ns: u64) -> Result<(), LoadError> {
+    fn transact(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        now_ns: u64,
+        end_ns: u64,
+    ) -> Result<(), LoadError> {
         let Some(transactor) = &mut self.transactor else { return Ok(()) };
         let next = match self.schedule.as_ref().map_or(now_ns, Schedule::due_ns) {
             due_ns if due_ns >= end_ns || tally.bytes_sent >= run.bytes_max => NextRecord::Never,
@@ -158,7 +164,13 @@ impl Producer {
         self.transactor.as_ref().is_some_and(|transactor| !transactor.is_idle())
     }
 
-    fn tick_open(&mut self, run: &Run, tally: &mut Tally, now_ns: u64, end_ns: u64) -> Result<(), LoadError> {
+    fn tick_open(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        now_ns: u64,
+        end_ns: u64,
+    ) -> Result<(), LoadError> {
         while let Some(due_ns) = self.schedule.as_ref().map(Schedule::due_ns)
             && due_ns <= now_ns
             && due_ns < end_ns
@@ -211,7 +223,12 @@ impl Producer {
         Ok(())
     }
 
-    fn tick_closed(&mut self, run: &Run, tally: &mut Tally, now_ns: u64) -> Result<(), LoadError> {
+    fn tick_closed(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        now_ns: u64,
+    ) -> Result<(), LoadError> {
         for node in 0..run.leaders.nodes() {
             while tally.bytes_sent < run.bytes_max
                 && self.may_push()
@@ -235,7 +252,7 @@ impl Producer {
     }
 
     /// Where the next record goes. As with Kafka's clients a partition without a leader is passed over while another has one.
-    fn partition(&mut self, run: &Run) -> usize {
+    fn partition(&mut self, run: &RunContext) -> usize {
         let partitions = run.plan.partitions;
         if run.plan.keys > 0 {
             return (self.draw.key % partitions as u64) as usize;
@@ -247,18 +264,19 @@ impl Producer {
         self.sticky
     }
 
-    fn push(&mut self, run: &Run, tally: &mut Tally, partition: usize, planned_ns: u64) {
+    fn push(&mut self, run: &RunContext, tally: &mut RunCounters, partition: usize, planned_ns: u64) {
         let ledger = tally.ledger(partition, self.index);
         let sequence = ledger.next;
         ledger.next += 1;
         let stable = run.plan.sizes.fixed();
         let open = self.open[partition].get_or_insert_with(|| {
             self.ages.push_back((partition, sequence));
-            let mut image = self.way.images.pop().unwrap_or_else(|| Image::new(run.plan.batch_bytes, stable));
+            let mut image =
+                self.way.images.pop().unwrap_or_else(|| BatchTemplate::new(run.plan.batch_bytes, stable));
             image.clear();
             let mut planned = self.way.times.pop().unwrap_or_default();
             planned.clear();
-            Open {
+            OpenBatch {
                 image,
                 planned,
                 first_planned_ns: planned_ns,
@@ -288,8 +306,8 @@ impl Producer {
     /// there is room.
     fn send(
         &mut self,
-        run: &Run,
-        tally: &mut Tally,
+        run: &RunContext,
+        tally: &mut RunCounters,
         partition: usize,
         due_ns: u64,
         now_ns: u64,
@@ -316,8 +334,8 @@ impl Producer {
     }
 
     /// Seals a partition's open batch.
-    fn close(&mut self, run: &Run, tally: &Tally, partition: usize) -> Batch {
-        let Open { mut image, planned, first_sequence, bytes, .. } =
+    fn close(&mut self, run: &RunContext, tally: &RunCounters, partition: usize) -> Batch {
+        let OpenBatch { mut image, planned, first_sequence, bytes, .. } =
             self.open[partition].take().expect("only an open batch is sent");
         if partition == self.sticky {
             self.sticky = (self.sticky + 1) % run.plan.partitions;
@@ -334,7 +352,7 @@ impl Producer {
         let base_sequence = if self.id < 0 { -1 } else { (first_sequence & 0x7FFF_FFFF) as i32 };
         let sender = match &mut self.transactor {
             Some(transactor) => transactor.seal(partition, records),
-            None => Sender { id: self.id, epoch: self.epoch, base_sequence, is_transactional: false },
+            None => BatchProducer { id: self.id, epoch: self.epoch, base_sequence, is_transactional: false },
         };
         image.seal(sender, tally.wall_ms, run.plan.codec);
         Batch {
@@ -351,7 +369,7 @@ impl Producer {
     }
 
     /// Whether nothing is due before `end_ns`, open or on its way.
-    pub(super) fn is_drained(&self, run: &Run, tally: &Tally, end_ns: u64) -> bool {
+    pub(super) fn is_drained(&self, run: &RunContext, tally: &RunCounters, end_ns: u64) -> bool {
         let planned =
             self.schedule.as_ref().is_none_or(|s| s.due_ns() >= end_ns) || tally.bytes_sent >= run.bytes_max;
         planned && self.open.iter().all(Option::is_none) && self.way.is_clear() && !self.is_in_transaction()
@@ -359,9 +377,9 @@ impl Producer {
 
     /// Gives up what is not acknowledged at `now_ns`, and what was planned before `end_ns` but never sent. All of it took
     /// until now at least, and counts so: without it, a broker that answers nothing would look as fast as it was before.
-    pub(super) fn abandon(mut self, run: &Run, tally: &mut Tally, now_ns: u64, end_ns: u64) {
-        let unsent = |tally: &mut Tally, planned_ns| {
-            tally.recorder.latency(Clock::Response, planned_ns, planned_ns, now_ns);
+    pub(super) fn abandon(mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64, end_ns: u64) {
+        let unsent = |tally: &mut RunCounters, planned_ns| {
+            tally.recorder.latency(LatencyKind::Response, planned_ns, planned_ns, now_ns);
         };
         for (partition, open) in self.open.iter_mut().enumerate() {
             if let Some(open) = open.take() {
@@ -384,15 +402,15 @@ impl Producer {
     }
 }
 
-fn draw(run: &Run, drawn: u64, random: &mut Random) -> Draw {
+fn draw(run: &RunContext, drawn: u64, random: &mut Random) -> PendingRecord {
     let sizes = run.plan.sizes;
     let spread = (sizes.max - sizes.min) as u64 + 1;
     let value_bytes = sizes.min + if spread > 1 { random.below(spread) as usize } else { 0 };
-    Draw { value_bytes, key: run.keys.draw(drawn, random) }
+    PendingRecord { value_bytes, key: run.keys.draw(drawn, random) }
 }
 
 /// A random key that belongs to `partition` (or the partition's number, if there are too few keys).
-fn key_of(run: &Run, partition: usize, random: &mut Random) -> u64 {
+fn key_of(run: &RunContext, partition: usize, random: &mut Random) -> u64 {
     let partitions = run.plan.partitions as u64;
     partition as u64 + partitions * random.below((run.plan.keys / partitions).max(1))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-use super::interval::{Clock, Counts, Interval, LATENCY_NS_MAX, LatencySet, latency_histogram};
+use super::interval::{Counts, Interval, LATENCY_NS_MAX, LatencyKind, LatencySet, latency_histogram};
 
 fn record(histogram: &mut Histogram<u64>, value: u64) {
     histogram.record(value).expect("a growing histogram takes an hour");
@@ -41,9 +41,9 @@ impl Recorder {
 
     /// Takes a latency that ended at `now_ns` and belongs to work planned at `planned_ns`: only work
     /// planned within the window counts, however late it ends. In a closed loop the plan is the send.
-    pub fn latency(&mut self, clock: Clock, planned_ns: u64, from_ns: u64, now_ns: u64) {
+    pub fn latency(&mut self, clock: LatencyKind, planned_ns: u64, from_ns: u64, now_ns: u64) {
         let value = now_ns.saturating_sub(from_ns).min(LATENCY_NS_MAX);
-        if clock == Clock::Response {
+        if clock == LatencyKind::Response {
             record(&mut self.live_response, value);
         }
         if self.window.contains(&planned_ns) {
@@ -99,7 +99,7 @@ impl Recorder {
     /// The window up to `now_ns` at most, merged and cut. Latencies that ended after the last cut
     /// (acknowledgements that came while the load drained) count in the last interval.
     #[must_use]
-    pub fn finish(mut self, now_ns: u64) -> Measured {
+    pub fn finish(mut self, now_ns: u64) -> Measurements {
         self.cut(now_ns);
         let end = now_ns.min(self.window.end);
         if end > self.cut_ns {
@@ -110,7 +110,7 @@ impl Recorder {
         let mut whole = Interval::default();
         self.intervals.iter().for_each(|interval| whole.add(interval));
         let wall = Duration::from_nanos(end.saturating_sub(self.window.start));
-        Measured { wall, counts: whole.counts, latency: whole.latency, intervals: self.intervals }
+        Measurements { wall, counts: whole.counts, latency: whole.latency, intervals: self.intervals }
     }
 }
 
@@ -141,7 +141,7 @@ impl Commits {
 
 /// What was measured.
 #[derive(Clone, Debug)]
-pub struct Measured {
+pub struct Measurements {
     /// Wall clock of the window that was really measured.
     pub wall: Duration,
     /// Counts over the window.
@@ -174,12 +174,12 @@ mod tests {
                 if (stall_from..stall_until).contains(&sent) { stall_until } else { sent } + MS / 2;
             free_at = answered;
             recorder.cut(answered);
-            recorder.latency(Clock::Response, planned, planned, answered);
-            recorder.latency(Clock::Service, planned, sent, answered);
+            recorder.latency(LatencyKind::Response, planned, planned, answered);
+            recorder.latency(LatencyKind::Service, planned, sent, answered);
         }
         let measured = recorder.finish(10_001 * MS);
-        let response = measured.latency.of(Clock::Response).expect("samples");
-        let service = measured.latency.of(Clock::Service).expect("samples");
+        let response = measured.latency.of(LatencyKind::Response).expect("samples");
+        let service = measured.latency.of(LatencyKind::Service).expect("samples");
         assert_eq!(response.len(), 10_000);
         // 500 of 10,000 were due in the stall and as many again while it was worked off.
         assert!(response.value_at_quantile(0.97) > 100 * MS, "{}", response.value_at_quantile(0.97));
@@ -195,11 +195,11 @@ mod tests {
             let now = i * MS;
             recorder.cut(now);
             recorder.count(now, Counts { records_in: 1, bytes_in: 10, ..Counts::default() });
-            recorder.latency(Clock::Response, now, now, now + i);
+            recorder.latency(LatencyKind::Response, now, now, now + i);
         }
         let measured = recorder.finish(9_000 * MS);
         assert_eq!(measured.counts.records_in, 3_500);
-        assert_eq!(measured.latency.of(Clock::Response).expect("samples").len(), 3_500);
+        assert_eq!(measured.latency.of(LatencyKind::Response).expect("samples").len(), 3_500);
         assert_eq!(measured.wall, Duration::from_millis(3_500));
         let lengths: Vec<u128> = measured.intervals.iter().map(|i| i.length.as_millis()).collect();
         assert_eq!(lengths, [1_000, 1_000, 1_000, 500]);
@@ -220,8 +220,8 @@ mod tests {
     fn answers_that_come_while_the_load_drains_belong_to_the_window() {
         let mut recorder = Recorder::new(0, 1_000 * MS, SECOND);
         recorder.cut(1_200 * MS);
-        recorder.latency(Clock::Response, 999 * MS, 999 * MS, 1_200 * MS);
+        recorder.latency(LatencyKind::Response, 999 * MS, 999 * MS, 1_200 * MS);
         let measured = recorder.finish(1_300 * MS);
-        assert_eq!(measured.latency.of(Clock::Response).expect("samples").len(), 1);
+        assert_eq!(measured.latency.of(LatencyKind::Response).expect("samples").len(), 1);
     }
 }

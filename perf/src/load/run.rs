@@ -6,9 +6,9 @@ use uuid::Uuid;
 use wire::{ApiKey, ErrorCode};
 
 use super::LoadError;
-use super::check::{Checker, Findings, Ledger};
+use super::batch_template::Filler;
+use super::check::{Checker, DataCheckCounts, SentSequences};
 use super::client::Versions;
-use super::image::Filler;
 use super::keys::Keys;
 use super::leaders::Leaders;
 use super::plan::{Expiry, Pace, Plan};
@@ -16,7 +16,7 @@ use super::recorder::{Commits, Recorder};
 
 /// Facts of a run.
 #[derive(Debug)]
-pub(super) struct Run {
+pub(super) struct RunContext {
     pub(super) plan: Plan,
     /// Random: stands in every stamp.
     pub(super) id: u32,
@@ -36,7 +36,7 @@ pub(super) struct Run {
     pub(super) keys: Keys,
 }
 
-impl Run {
+impl RunContext {
     /// It begins with the topic, so that one prefix serves the ACLs of both.
     pub(super) fn transactional_id(&self, producer: usize) -> String {
         format!("{}-{producer}", self.plan.topic)
@@ -87,7 +87,7 @@ pub(super) struct Group {
 
 /// What a run counts.
 #[derive(Debug)]
-pub(super) struct Tally {
+pub(super) struct RunCounters {
     pub(super) recorder: Recorder,
     pub(super) commits: Commits,
     /// One for each group of readers, in the order in which they began.
@@ -96,9 +96,9 @@ pub(super) struct Tally {
     partitions: usize,
     expiry: Expiry,
     /// The ledgers as they were when the load began: what was prepared for it.
-    pub(super) prepared: Vec<Ledger>,
+    pub(super) prepared: Vec<SentSequences>,
     /// `partition * producers + producer`.
-    pub(super) ledgers: Vec<Ledger>,
+    pub(super) ledgers: Vec<SentSequences>,
     producers: usize,
     /// Acknowledged end offset of each partition.
     pub(super) ends: Vec<i64>,
@@ -119,9 +119,9 @@ pub(super) struct Tally {
     pub(super) wall_ms: i64,
 }
 
-impl Tally {
-    pub(super) fn new(run_id: u32, plan: &Plan) -> Tally {
-        Tally {
+impl RunCounters {
+    pub(super) fn new(run_id: u32, plan: &Plan) -> RunCounters {
+        RunCounters {
             recorder: Recorder::new(u64::MAX, u64::MAX, plan.interval),
             commits: Commits::new(),
             groups: Vec::new(),
@@ -129,7 +129,7 @@ impl Tally {
             partitions: plan.partitions,
             expiry: plan.expiry(),
             prepared: Vec::new(),
-            ledgers: vec![Ledger::default(); plan.partitions * plan.producers],
+            ledgers: vec![SentSequences::default(); plan.partitions * plan.producers],
             producers: plan.producers,
             ends: vec![0; plan.partitions],
             records_sent: 0,
@@ -159,8 +159,8 @@ impl Tally {
     }
 
     /// What all groups found so far, losses apart.
-    pub(super) fn findings(&self) -> Findings {
-        let mut sum = Findings::default();
+    pub(super) fn findings(&self) -> DataCheckCounts {
+        let mut sum = DataCheckCounts::default();
         self.groups.iter().for_each(|group| sum.add(&group.checker.findings()));
         sum
     }
@@ -171,12 +171,12 @@ impl Tally {
     }
 
     /// What each group found; unless `whole`, no group was to read everything.
-    pub(super) fn finish(&mut self, whole: bool) -> Vec<Findings> {
+    pub(super) fn finish(&mut self, whole: bool) -> Vec<DataCheckCounts> {
         let groups = std::mem::take(&mut self.groups).into_iter();
         groups.map(|group| group.checker.finish(&self.ledgers, group.whole && whole)).collect()
     }
 
-    pub(super) fn ledger(&mut self, partition: usize, producer: usize) -> &mut Ledger {
+    pub(super) fn ledger(&mut self, partition: usize, producer: usize) -> &mut SentSequences {
         &mut self.ledgers[partition * self.producers + producer]
     }
 

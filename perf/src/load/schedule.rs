@@ -57,7 +57,7 @@ pub fn mean_rate(stages: &[Stage], length: Duration) -> f64 {
 
 /// One sender's share of an open loop.
 #[derive(Clone, Debug)]
-pub struct Shape {
+pub struct ScheduleSpec {
     /// Records per second > 0, where no stages say otherwise.
     pub records_per_s: f64,
     /// Rates one after the other, again and again; empty: one rate for ever. The first is above 0.
@@ -70,17 +70,17 @@ pub struct Shape {
     pub arrivals: Arrivals,
 }
 
-impl Shape {
+impl ScheduleSpec {
     /// One rate for ever, one record at a time.
     #[must_use]
-    pub fn steady(records_per_s: f64, arrivals: Arrivals) -> Shape {
-        Shape { records_per_s, stages: Vec::new(), stages_ns: 0, together: 1, arrivals }
+    pub fn steady(records_per_s: f64, arrivals: Arrivals) -> ScheduleSpec {
+        ScheduleSpec { records_per_s, stages: Vec::new(), stages_ns: 0, together: 1, arrivals }
     }
 }
 
 /// Some time at one rate, in moments at which records are due.
 #[derive(Clone, Copy, Debug)]
-struct Leg {
+struct RateSegment {
     /// Its start, ns from the start of the schedule.
     start_ns: f64,
     /// Moments before it.
@@ -99,9 +99,9 @@ struct Leg {
 #[derive(Clone, Debug)]
 pub struct Schedule {
     start_ns: u64,
-    shape: Shape,
+    shape: ScheduleSpec,
     /// The leg that the next moment lies in, and the number of the stage that follows it.
-    leg: Leg,
+    leg: RateSegment,
     next_stage: usize,
     /// Fixed arrivals: where the first moment stands; Poisson: where the next one does.
     at: f64,
@@ -114,7 +114,7 @@ pub struct Schedule {
 impl Schedule {
     /// Arrivals from `start_ns` on.
     #[must_use]
-    pub fn new(start_ns: u64, shape: Shape, seed: u64) -> Schedule {
+    pub fn new(start_ns: u64, shape: ScheduleSpec, seed: u64) -> Schedule {
         assert!(shape.records_per_s > 0.0 && shape.together > 0, "an open loop has a rate");
         let mut random = Random::new(seed);
         // Producers with different seeds start at different phases, or fixed arrivals would all come at once.
@@ -124,13 +124,13 @@ impl Schedule {
         };
         let lead_ns = shape.stages_ns.saturating_sub(start_ns) as f64;
         let leg = match shape.stages.first() {
-            None => Leg {
+            None => RateSegment {
                 start_ns: 0.0,
                 before: 0.0,
                 gap_ns: gap_ns(&shape, shape.records_per_s),
                 length_ns: f64::INFINITY,
             },
-            Some(first) => Leg {
+            Some(first) => RateSegment {
                 start_ns: 0.0,
                 before: 0.0,
                 gap_ns: gap_ns(&shape, first.records_per_s),
@@ -157,7 +157,7 @@ impl Schedule {
         while position >= self.leg.before + self.leg.length_ns / self.leg.gap_ns {
             let stage = self.shape.stages[self.next_stage % self.shape.stages.len()];
             self.next_stage += 1;
-            self.leg = Leg {
+            self.leg = RateSegment {
                 start_ns: self.leg.start_ns + self.leg.length_ns,
                 before: self.leg.before + self.leg.length_ns / self.leg.gap_ns,
                 gap_ns: gap_ns(&self.shape, stage.records_per_s),
@@ -188,7 +188,7 @@ impl Schedule {
     }
 }
 
-fn gap_ns(shape: &Shape, records_per_s: f64) -> f64 {
+fn gap_ns(shape: &ScheduleSpec, records_per_s: f64) -> f64 {
     1e9 * f64::from(shape.together) / records_per_s
 }
 
@@ -198,7 +198,7 @@ mod tests {
 
     /// Planned times of `n` records at `rate` a second.
     fn times(n: usize, rate: f64, arrivals: Arrivals, seed: u64) -> Vec<u64> {
-        times_of(n, Schedule::new(1_000_000, Shape::steady(rate, arrivals), seed))
+        times_of(n, Schedule::new(1_000_000, ScheduleSpec::steady(rate, arrivals), seed))
     }
 
     fn times_of(n: usize, mut schedule: Schedule) -> Vec<u64> {
@@ -238,10 +238,10 @@ mod tests {
     }
 
     /// 1,000/s for a second, then a pause of half a second, then 10,000/s for 100 ms; the first holds for the second before.
-    fn bursts(arrivals: Arrivals, together: u32) -> Shape {
+    fn bursts(arrivals: Arrivals, together: u32) -> ScheduleSpec {
         let stage = |records_per_s, ms| Stage { records_per_s, length: Duration::from_millis(ms) };
         let stages = vec![stage(1_000.0, 1_000), stage(0.0, 500), stage(10_000.0, 100)];
-        Shape { stages, stages_ns: 1_001_000_000, together, ..Shape::steady(1_250.0, arrivals) }
+        ScheduleSpec { stages, stages_ns: 1_001_000_000, together, ..ScheduleSpec::steady(1_250.0, arrivals) }
     }
 
     #[test]
@@ -270,7 +270,7 @@ mod tests {
 
     #[test]
     fn records_that_are_due_together_share_their_moment_and_keep_the_rate() {
-        let shape = Shape { together: 10, ..Shape::steady(20_000.0, Arrivals::Fixed) };
+        let shape = ScheduleSpec { together: 10, ..ScheduleSpec::steady(20_000.0, Arrivals::Fixed) };
         let t = times_of(20_000, Schedule::new(0, shape, 3));
         assert!(t.chunks(10).all(|c| c.iter().all(|due| due == &c[0])));
         assert!((990_000_000..=1_000_000_000).contains(&(t[19_999] - t[0])), "{}", t[19_999] - t[0]);

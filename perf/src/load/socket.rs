@@ -6,12 +6,12 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::access::Access;
+use super::access::ConnectionConfig;
+use super::batch_template::BatchTemplate;
 use super::client::{self, Client, ClientError};
 use super::clock::now_ns;
 use super::delay::Delay;
-use super::image::Image;
-use super::login::{self, LoginError, Session};
+use super::login::{self, LoginError, SaslSession};
 use super::stream::Stream;
 
 /// Receive buffers start at this size and double while a frame does not fit.
@@ -23,7 +23,7 @@ pub(super) struct Outgoing {
     /// Frame length, header and body up to the batch.
     pub(super) head: Vec<u8>,
     /// The batch, none for requests without one.
-    pub(super) image: Option<Rc<Image>>,
+    pub(super) image: Option<Rc<BatchTemplate>>,
     /// What follows the batch.
     pub(super) tail: Vec<u8>,
 }
@@ -61,7 +61,7 @@ impl SocketError {
 #[derive(Debug)]
 pub(super) struct Socket {
     stream: Stream,
-    session: Option<Session>,
+    session: Option<SaslSession>,
     /// The request that waits while the login is renewed.
     held: Option<Outgoing>,
     out: Outgoing,
@@ -78,7 +78,7 @@ impl Socket {
     /// Connects and logs in (blocking), then never blocks again. Frames above `frame_bytes_max` are refused.
     pub(super) fn connect(
         address: &str,
-        access: &Access,
+        access: &ConnectionConfig,
         frame_bytes_max: usize,
     ) -> Result<Socket, ClientError> {
         let parts = match access.sasl {
@@ -91,7 +91,7 @@ impl Socket {
 
     /// Takes over a connection on which nothing is under way.
     pub(super) fn of(
-        (stream, session): (Stream, Option<Session>),
+        (stream, session): (Stream, Option<SaslSession>),
         frame_bytes_max: usize,
     ) -> io::Result<Socket> {
         stream.tcp().set_nonblocking(true)?;
@@ -141,7 +141,7 @@ impl Socket {
     pub(super) fn send(
         &mut self,
         fill: impl FnOnce(&mut Outgoing),
-    ) -> Result<Option<Rc<Image>>, SocketError> {
+    ) -> Result<Option<Rc<BatchTemplate>>, SocketError> {
         assert!(self.is_idle(), "one frame at a time");
         self.out.head.clear();
         self.out.tail.clear();
@@ -154,7 +154,7 @@ impl Socket {
     }
 
     /// Sends `out`.
-    fn start(&mut self) -> Result<Option<Rc<Image>>, SocketError> {
+    fn start(&mut self) -> Result<Option<Rc<BatchTemplate>>, SocketError> {
         if self.delay.is_on() {
             self.delay.leave(now_ns(), std::mem::take(&mut self.out));
             return Ok(None);
@@ -164,7 +164,7 @@ impl Socket {
     }
 
     /// Sends on. Returns the image once the whole frame is out.
-    pub(super) fn flush(&mut self) -> Result<Option<Rc<Image>>, SocketError> {
+    pub(super) fn flush(&mut self) -> Result<Option<Rc<BatchTemplate>>, SocketError> {
         if self.sent.is_none()
             && self.delay.is_leaving()
             && let Some(frame) = self.delay.left(now_ns())

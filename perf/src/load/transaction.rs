@@ -13,10 +13,10 @@
 use wire::{ApiKey, ErrorCode, Message, Reader, ResponseHeader, add_partitions_to_txn, end_txn};
 
 use super::LoadError;
+use super::batch_template::BatchProducer;
 use super::coordinator::Coordinator;
-use super::image::Sender;
 use super::plan::{TRANSACTION_TIME_MAX, TransactionSize};
-use super::run::{Run, Tally, TransactionProtocol};
+use super::run::{RunContext, RunCounters, TransactionProtocol};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
@@ -55,7 +55,7 @@ pub(super) struct Transactor {
 
 impl Transactor {
     /// That of producer `index` (blocking); `None` in a run without transactions.
-    pub(super) fn connect(index: usize, run: &Run) -> Result<Option<Transactor>, LoadError> {
+    pub(super) fn connect(index: usize, run: &RunContext) -> Result<Option<Transactor>, LoadError> {
         let Some((size, protocol)) = run.plan.transaction.zip(run.transactions) else { return Ok(None) };
         let (records_max, length) = match size {
             TransactionSize::Records(records) => (records, TRANSACTION_TIME_MAX),
@@ -100,18 +100,18 @@ impl Transactor {
     }
 
     /// What the header of a batch of so many records says.
-    pub(super) fn seal(&mut self, partition: usize, records: u64) -> Sender {
+    pub(super) fn seal(&mut self, partition: usize, records: u64) -> BatchProducer {
         let base_sequence = (self.sequences[partition] & 0x7FFF_FFFF) as i32;
         self.sequences[partition] += records;
         self.unsealed -= records;
-        Sender { id: self.producer_id, epoch: self.epoch, base_sequence, is_transactional: true }
+        BatchProducer { id: self.producer_id, epoch: self.epoch, base_sequence, is_transactional: true }
     }
 
     /// Makes the next move, if it is time. `is_clear`: every sealed batch is acknowledged.
     pub(super) fn step(
         &mut self,
-        run: &Run,
-        tally: &mut Tally,
+        run: &RunContext,
+        tally: &mut RunCounters,
         next: NextRecord,
         is_clear: bool,
         now_ns: u64,
@@ -151,7 +151,7 @@ impl Transactor {
     }
 
     /// All partitions in one request: one round trip for each would be the generator's cost.
-    fn ask_to_add(&mut self, run: &Run, version: i16) {
+    fn ask_to_add(&mut self, run: &RunContext, version: i16) {
         let partitions = (0..run.plan.partitions as i32).collect();
         let request = add_partitions_to_txn::Request {
             v3_and_below_transactional_id: &self.id,
@@ -165,8 +165,8 @@ impl Transactor {
 
     fn is_added(
         &mut self,
-        run: &Run,
-        tally: &mut Tally,
+        run: &RunContext,
+        tally: &mut RunCounters,
         version: i16,
         now_ns: u64,
     ) -> Result<bool, LoadError> {
@@ -181,7 +181,7 @@ impl Transactor {
         self.is_granted(run, tally, cause.unwrap_or(ErrorCode::None), now_ns)
     }
 
-    fn ask_to_commit(&mut self, run: &Run) {
+    fn ask_to_commit(&mut self, run: &RunContext) {
         let request = end_txn::Request {
             transactional_id: &self.id,
             producer_id: self.producer_id,
@@ -191,7 +191,12 @@ impl Transactor {
         self.coordinator.ask(run, self.protocol.end_version, &request);
     }
 
-    fn is_committed(&mut self, run: &Run, tally: &mut Tally, now_ns: u64) -> Result<bool, LoadError> {
+    fn is_committed(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        now_ns: u64,
+    ) -> Result<bool, LoadError> {
         let Some(frame) = self.coordinator.answer(run, now_ns)? else { return Ok(false) };
         let mut reader = Reader::new(&frame);
         ResponseHeader::decode(ApiKey::EndTxn, self.protocol.end_version, &mut reader)?;
@@ -206,8 +211,8 @@ impl Transactor {
 
     fn is_granted(
         &mut self,
-        run: &Run,
-        tally: &mut Tally,
+        run: &RunContext,
+        tally: &mut RunCounters,
         code: ErrorCode,
         now_ns: u64,
     ) -> Result<bool, LoadError> {

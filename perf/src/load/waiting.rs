@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use wire::ErrorCode;
 
-use super::image::Image;
+use super::batch_template::BatchTemplate;
 
 /// A sealed batch.
 #[derive(Debug)]
@@ -22,16 +22,16 @@ pub(super) struct Batch {
     /// When it left first; 0 before that.
     pub(super) sent_ns: u64,
     /// Its bytes, as long as they may have to be sent again.
-    pub(super) image: Option<Rc<Image>>,
+    pub(super) image: Option<Rc<BatchTemplate>>,
     /// Why it was refused the last time.
     pub(super) refused: ErrorCode,
 }
 
 /// Batches that wait for the leader of their partition.
 #[derive(Debug, Default)]
-pub(super) struct Waiting(Vec<Batch>);
+pub(super) struct WaitingBatches(Vec<Batch>);
 
-impl Waiting {
+impl WaitingBatches {
     pub(super) fn put(&mut self, batch: Batch) {
         let at = self
             .0
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn batches_leave_in_the_order_of_their_sequences_however_they_came_back() {
-        let mut waiting = Waiting::default();
+        let mut waiting = WaitingBatches::default();
         [(2, 30), (0, 7), (2, 10), (2, 20)].into_iter().for_each(|(p, s)| waiting.put(batch(p, s)));
         assert!(waiting.holds(0) && !waiting.holds(1) && waiting.holds(2));
         let firsts: Vec<_> = waiting.firsts().map(|(at, b)| (at, b.partition, b.first_sequence)).collect();

@@ -95,7 +95,7 @@ pub struct WarmUp {
 
 /// Watches a warm-up.
 #[derive(Debug)]
-pub(super) struct Warming {
+pub(super) struct WarmUpTracker {
     rule: WarmRule,
     /// What a load with a plan should reach, records a second.
     planned_per_s: Option<f64>,
@@ -106,9 +106,9 @@ pub(super) struct Warming {
     windows: Vec<WarmWindow>,
 }
 
-impl Warming {
-    pub(super) fn new(rule: WarmRule, planned_per_s: Option<f64>, now_ns: u64) -> Warming {
-        Warming {
+impl WarmUpTracker {
+    pub(super) fn new(rule: WarmRule, planned_per_s: Option<f64>, now_ns: u64) -> WarmUpTracker {
+        WarmUpTracker {
             rule,
             planned_per_s,
             began_ns: now_ns,
@@ -185,18 +185,18 @@ mod tests {
 
     const SECOND_NS: u64 = 1_000_000_000;
 
-    fn warming(planned_per_s: Option<f64>) -> Warming {
+    fn warming(planned_per_s: Option<f64>) -> WarmUpTracker {
         let rule = WarmRule {
             window: Duration::from_secs(5),
             tolerance: 0.05,
             max: Duration::from_secs(60),
             before: None,
         };
-        Warming::new(rule, planned_per_s, 0)
+        WarmUpTracker::new(rule, planned_per_s, 0)
     }
 
     /// Feeds windows of 5 s in ticks of 1 s: records a second of 1,000 bytes, and the response time, ns.
-    fn feed(warming: &mut Warming, windows: &[(u64, u64)]) {
+    fn feed(warming: &mut WarmUpTracker, windows: &[(u64, u64)]) {
         for &(records_in, response_ns) in windows {
             for _ in 0..5 {
                 let now_ns = warming.window_ns + SECOND_NS * (1 + warming.counts.sends);

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::data::Arrivals;
-use super::json::{Document, Percentiles, Rates};
+use super::json::{Percentiles, Rates, RunReport};
 use super::units;
 
 /// Several brokers on one machine.
@@ -25,14 +25,14 @@ pub struct Replication {
     /// With a rate: of the median response time. In a closed loop: of the throughput. Below 0 if it was better with replicas.
     pub share: Option<f64>,
     /// With one replica.
-    pub without: Side,
+    pub without: ReplicationRun,
     /// With all of them; until a broker was killed, if one was.
-    pub with: Side,
+    pub with: ReplicationRun,
 }
 
 /// What one side did.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Side {
+pub struct ReplicationRun {
     /// What producers got acknowledged.
     pub throughput: Rates,
     /// From the planned send to the acknowledgement.
@@ -41,8 +41,8 @@ pub struct Side {
 
 impl Replication {
     /// Both sides and the share between them.
-    pub fn of(arrivals: Arrivals, without: Side, with: Side) -> Replication {
-        let median = |side: &Side| side.response_us.and_then(|us| us.p50);
+    pub fn of(arrivals: Arrivals, without: ReplicationRun, with: ReplicationRun) -> Replication {
+        let median = |side: &ReplicationRun| side.response_us.and_then(|us| us.p50);
         let (less, more) = match arrivals {
             Arrivals::Closed { .. } => (Some(with.throughput.mb_per_s), Some(without.throughput.mb_per_s)),
             Arrivals::Fixed { .. } | Arrivals::Poisson { .. } => (median(&without), median(&with)),
@@ -62,12 +62,12 @@ pub struct Failover {
     /// Acknowledged records that were gone when everything was read again afterwards; `None` if it was not.
     pub lost: Option<u64>,
     /// The broker that this run killed, if it did.
-    pub killed: Option<Killed>,
+    pub killed: Option<KilledBroker>,
 }
 
 /// A broker that was killed.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Killed {
+pub struct KilledBroker {
     /// Its id.
     pub node: i32,
     /// Partitions that it led.
@@ -77,7 +77,7 @@ pub struct Killed {
 }
 
 /// What there is to say of both, a sentence a line; empty with one broker whose partitions stayed.
-pub fn sentences(document: &Document) -> Vec<String> {
+pub fn sentences(document: &RunReport) -> Vec<String> {
     let cluster = document.cluster.as_ref();
     let replication = cluster.and_then(|cluster| Some((cluster, cluster.replication.as_ref()?)));
     let replication = replication.and_then(|(cluster, both)| share(document, cluster, both));
@@ -93,14 +93,15 @@ pub fn sentences(document: &Document) -> Vec<String> {
     replication.into_iter().chain(shared).chain(document.failover.as_ref().map(failover)).collect()
 }
 
-fn share(document: &Document, cluster: &Cluster, both: &Replication) -> Option<String> {
+fn share(document: &RunReport, cluster: &Cluster, both: &Replication) -> Option<String> {
     let (what, with, without) = match document.load.arrivals {
         Arrivals::Closed { .. } => {
-            let rate = |side: &Side| format!("{} MB/s", units::significant(side.throughput.mb_per_s));
+            let rate =
+                |side: &ReplicationRun| format!("{} MB/s", units::significant(side.throughput.mb_per_s));
             ("throughput", rate(&both.with), rate(&both.without))
         }
         Arrivals::Fixed { .. } | Arrivals::Poisson { .. } => {
-            let median = |side: &Side| Some(units::latency((side.response_us?.p50? * 1e3) as u64));
+            let median = |side: &ReplicationRun| Some(units::latency((side.response_us?.p50? * 1e3) as u64));
             ("median produce latency", median(&both.with)?, median(&both.without)?)
         }
     };
@@ -114,7 +115,7 @@ fn share(document: &Document, cluster: &Cluster, both: &Replication) -> Option<S
 fn failover(seen: &Failover) -> String {
     let partitions = |count: u32| format!("{count} partition{}", if count == 1 { "" } else { "s" });
     let what = match seen.killed {
-        Some(Killed { node, led, after_s }) => {
+        Some(KilledBroker { node, led, after_s }) => {
             format!("broker {node}, the leader of {}, was killed after {after_s:.1} s", partitions(led))
         }
         None => format!("{} changed leader", partitions(seen.partitions)),
@@ -133,10 +134,10 @@ mod tests {
     use super::*;
     use crate::report::sample;
 
-    fn side(bytes: u64, p50: f64) -> Side {
+    fn side(bytes: u64, p50: f64) -> ReplicationRun {
         let response_us =
             sample::run(7).document.produce.response_us.map(|us| Percentiles { p50: Some(p50), ..us });
-        Side { throughput: Rates::of(bytes / 1_000, bytes, Duration::from_secs(1)), response_us }
+        ReplicationRun { throughput: Rates::of(bytes / 1_000, bytes, Duration::from_secs(1)), response_us }
     }
 
     #[test]

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use clap::{Args, Subcommand};
 
-use crate::compare::runs::{self, Side, SideError};
-use crate::compare::{self, Question, text};
+use crate::compare::runs::{self, RunSet, RunSetError};
+use crate::compare::{self, CompareOptions, text};
+use crate::default_dirs;
 use crate::exit;
-use crate::places;
 use crate::report::terminal::Screen;
 use crate::report::{curve, page, run};
 use crate::versus;
@@ -96,13 +96,13 @@ pub fn run(args: &ReportArgs) -> anyhow::Result<u8> {
 
 fn run_compare(args: &CompareArgs) -> anyhow::Result<u8> {
     let (a, b) = (side(&args.a)?, side(&args.b)?);
-    let question = Question {
+    let question = CompareOptions {
         metrics: args.metric.clone(),
         force: args.force,
         command_line: command_line(args),
-        ..Question::default()
+        ..CompareOptions::default()
     };
-    let stores = args.noise.as_ref().map_or_else(places::all_noise, |store| vec![store.clone()]);
+    let stores = args.noise.as_ref().map_or_else(default_dirs::all_noise, |store| vec![store.clone()]);
     let document = compare::answer(&a, &b, &stores, question)?;
     if let Some(file) = &args.html {
         let here = file.parent().unwrap_or(Path::new(""));
@@ -137,15 +137,15 @@ fn command_line(args: &CompareArgs) -> String {
 }
 
 /// A folder without runs is the user's slip.
-fn side(path: &Path) -> anyhow::Result<Side> {
+fn side(path: &Path) -> anyhow::Result<RunSet> {
     runs::read(path).map_err(|e| match e {
-        SideError::NoRun { .. } | SideError::List { .. } => exit::Usage::because(e).into(),
+        RunSetError::NoRun { .. } | RunSetError::List { .. } => exit::UsageError::because(e).into(),
         other => other.into(),
     })
 }
 
 fn run_noise(args: &NoiseArgs) -> anyhow::Result<()> {
-    let store = args.store.clone().unwrap_or_else(places::noise);
+    let store = args.store.clone().unwrap_or_else(default_dirs::noise);
     print!("{}", compare::keep_noise(&side(&args.dir)?, &store, args.disturbed)?);
     Ok(())
 }
@@ -164,7 +164,7 @@ fn run_page(dir: &Path) -> anyhow::Result<()> {
     } else {
         page::page(&run::read(dir)?)
     };
-    super::folder::check_documents(dir).map_err(exit::Usage::because)?;
+    super::folder::check_documents(dir).map_err(exit::UsageError::because)?;
     let file = dir.join("index.html");
     std::fs::write(&file, html).with_context(|| format!("cannot write {}", file.display()))?;
     println!("{}", file.display());

@@ -52,7 +52,7 @@ pub struct CurveDocument {
     /// The limit of a search.
     pub limit: Option<CurveLimit>,
     /// What a search found.
-    pub found: Option<Found>,
+    pub found: Option<SearchResult>,
     /// True when it was interrupted.
     pub partial: bool,
     /// Every rate that was tried, in the order of trying.
@@ -72,7 +72,7 @@ pub struct CurveLimit {
 
 /// What a search found.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Found {
+pub struct SearchResult {
     /// The highest planned rate that held; 0: none did.
     pub records_per_s: f64,
     /// Its megabytes (10^6) of keys and values per second, as acknowledged.
@@ -80,7 +80,7 @@ pub struct Found {
     /// The lowest planned rate that did not hold; `None`: every one held.
     pub next_records_per_s: Option<f64>,
     /// What stopped that one.
-    pub stopped_by: Option<Bound>,
+    pub stopped_by: Option<LimitingFactor>,
     /// Both in a sentence.
     pub sentence: String,
 }
@@ -88,7 +88,7 @@ pub struct Found {
 /// What a rate broke on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Bound {
+pub enum LimitingFactor {
     /// The limit on latency, over the window or in one of its halves.
     Latency,
     /// The broker acknowledged less than was planned.
@@ -105,7 +105,7 @@ pub enum Bound {
     Samples,
 }
 
-impl Bound {
+impl LimitingFactor {
     /// As printed.
     #[must_use]
     pub fn words(self) -> &'static str {
@@ -137,7 +137,7 @@ pub struct CurvePoint {
     /// Whether the run is valid and, in a search, kept the limit.
     pub held: bool,
     /// What it broke on.
-    pub stopped_by: Option<Bound>,
+    pub stopped_by: Option<LimitingFactor>,
     /// Planned send to acknowledgement.
     pub response_us: Option<Percentiles>,
     /// Planned send to the consumer.

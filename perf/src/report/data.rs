@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 pub use super::disk::DiskUse;
-pub use super::floors::{Floor, FloorGroup, FloorUnit, Floors, FloorsSource, Share};
+pub use super::floors::{Floor, FloorGroup, FloorRatio, FloorUnit, Floors, FloorsSource};
 pub use super::profile::Profile;
 use super::stages::BrokerStages;
 use super::units;
-pub use crate::load::Setup;
+pub use crate::load::SetupTimes;
 pub use crate::load::interval::{
     Counts, INTERVALS_MAX, Interval, LATENCY_NS_MAX, LatencySet, OPERATIONS, SamplesOf, interval_length,
     latency_histogram,

@@ -112,7 +112,7 @@ pub struct Floor {
 
 /// One figure of the run beside the floor that bounds it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Share {
+pub struct FloorRatio {
     /// Key of the figure in `report.json`, for example `produce.response_us.p50`.
     pub figure: String,
     /// The floor in words, for example `durable echo, depth 1`.

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use crate::exit::Usage;
-use crate::places;
+use crate::default_dirs;
+use crate::exit::UsageError;
 
 /// Lists the files that a run may write, so that the same command can be repeated after a run that left logs but no report.
 const MANIFEST: &str = ".ringlog-files";
@@ -29,11 +29,12 @@ const SIGNATURE_WITHIN_BYTES: u64 = 1024;
 /// Creates the folder given with `--out`, or else a new one that is named after `default_name`.
 pub(crate) fn create(out: Option<&Path>, default_name: &str) -> anyhow::Result<PathBuf> {
     let Some(dir) = out else {
-        let dir = places::report(default_name);
-        return places::create_unique_dir(&dir).with_context(|| format!("cannot create {}", dir.display()));
+        let dir = default_dirs::report(default_name);
+        return default_dirs::create_unique_dir(&dir)
+            .with_context(|| format!("cannot create {}", dir.display()));
     };
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    check_documents(dir).map_err(Usage::because)?;
+    check_documents(dir).map_err(UsageError::because)?;
     Ok(dir.to_path_buf())
 }
 

@@ -1,7 +1,7 @@
 //! `report.json`: the versioned results of a run. `docs/reference/report-schema.md` describes each key.
 //!
 //! Latencies are microseconds with the nanoseconds as decimals; a percentile that the samples do
-//! not carry is `null`. [`Document`] is also what terminal and page take their figures from, so they
+//! not carry is `null`. [`RunReport`] is also what terminal and page take their figures from, so they
 //! cannot differ; [`Run`](super::Run) has the samples behind it.
 
 use std::time::Duration;
@@ -11,16 +11,16 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::{Cluster, Failover};
 use super::data::{
-    BrokerFacts, CheckVerdict, DiskUse, DurabilityMode, Floors, Interval, LatencySet, LoadSettings,
-    MachineFingerprint, Profile, Setting, Setup, Share, SloResult, Verdict, WarmUpFacts,
+    BrokerFacts, CheckVerdict, DiskUse, DurabilityMode, FloorRatio, Floors, Interval, LatencySet,
+    LoadSettings, MachineFingerprint, Profile, Setting, SetupTimes, SloResult, Verdict, WarmUpFacts,
 };
 use super::quantile::{LADDER, carried_ns};
 use super::units;
-use crate::load::check::Findings;
+use crate::load::check::DataCheckCounts;
 
 /// The whole document.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Document {
+pub struct RunReport {
     /// [`SCHEMA_VERSION`](super::data::SCHEMA_VERSION) of the writer.
     pub schema_version: u32,
     /// Names the run folder, for example `20261122-071200-7f3c`.
@@ -54,7 +54,7 @@ pub struct Document {
     /// What catch-up readers read, which `throughput_read` leaves out.
     pub catch_up: Option<Rates>,
     /// What making the topic ready took.
-    pub setup: Setup,
+    pub setup: SetupTimes,
     /// Limits and whether they held.
     pub slo: Vec<SloResult>,
     /// Produce latency.
@@ -81,7 +81,7 @@ pub struct Document {
     pub floors: Option<Floors>,
     /// Figures of this run beside the floors that bound them; empty without floors.
     #[serde(default)]
-    pub share_of_floor: Vec<Share>,
+    pub share_of_floor: Vec<FloorRatio>,
     /// Where the broker's CPU time went; `None` unless asked for.
     #[serde(default)]
     pub profile: Option<Profile>,
@@ -280,7 +280,7 @@ pub struct Check {
     pub acked: u64,
     /// What became of them.
     #[serde(flatten)]
-    pub found: Findings,
+    pub found: DataCheckCounts,
 }
 
 /// Whether the run counts.

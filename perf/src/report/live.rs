@@ -49,11 +49,11 @@ impl LiveSample {
 
 /// The moving line of one phase (warm-up or measurement).
 #[derive(Debug)]
-pub struct Live {
+pub struct ProgressLine {
     bar: ProgressBar,
 }
 
-impl Live {
+impl ProgressLine {
     /// Starts the line for a phase of this length. Quiet when standard error is not a terminal.
     pub fn start(phase: &'static str, length: Duration) -> Self {
         Self::with_target(phase, length, ProgressDrawTarget::stderr_with_hz(10))
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_quiet_line_takes_updates() {
-        let live = Live::quiet();
+        let live = ProgressLine::quiet();
         live.update(&LiveSample { elapsed: Duration::from_secs(5), ..LiveSample::default() });
         assert!(live.bar.is_hidden());
         live.finish();

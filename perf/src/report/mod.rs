@@ -32,6 +32,6 @@ pub mod terminal;
 pub mod units;
 pub mod validity;
 
-pub use live::{Live, LiveSample};
+pub use live::{LiveSample, ProgressLine};
 pub use run::Run;
 pub use summary::print_summary;

@@ -13,12 +13,12 @@ pub struct Profile {
     /// The profiler's own file, beside the report.
     pub file: String,
     /// The functions that took most, at most [`HOT_MAX`], in order.
-    pub hot: Vec<Hot>,
+    pub hot: Vec<HotFunction>,
 }
 
 /// One function of one module.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Hot {
+pub struct HotFunction {
     /// Of all samples, 0 to 1; what it called not included.
     pub share: f64,
     /// The program, the library, or the kernel.

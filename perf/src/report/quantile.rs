@@ -11,7 +11,7 @@ pub const SAMPLES_BEYOND_MIN: u64 = 10;
 
 /// One percentile of the ladder that every output shows.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Rung {
+pub struct PercentileSpec {
     /// As printed: `p99.9`.
     pub label: &'static str,
     /// As a fraction: 0.999.
@@ -21,18 +21,18 @@ pub struct Rung {
 }
 
 /// p50 to p99.99.
-pub const LADDER: [Rung; 5] = [
-    Rung { label: "p50", quantile: 0.5, one_in: 2 },
-    Rung { label: "p90", quantile: 0.9, one_in: 10 },
-    Rung { label: "p99", quantile: 0.99, one_in: 100 },
-    Rung { label: "p99.9", quantile: 0.999, one_in: 1_000 },
-    Rung { label: "p99.99", quantile: 0.9999, one_in: 10_000 },
+pub const LADDER: [PercentileSpec; 5] = [
+    PercentileSpec { label: "p50", quantile: 0.5, one_in: 2 },
+    PercentileSpec { label: "p90", quantile: 0.9, one_in: 10 },
+    PercentileSpec { label: "p99", quantile: 0.99, one_in: 100 },
+    PercentileSpec { label: "p99.9", quantile: 0.999, one_in: 1_000 },
+    PercentileSpec { label: "p99.99", quantile: 0.9999, one_in: 10_000 },
 ];
 
 /// Median.
-pub const P50: Rung = LADDER[0];
+pub const P50: PercentileSpec = LADDER[0];
 /// 99th percentile.
-pub const P99: Rung = LADDER[2];
+pub const P99: PercentileSpec = LADDER[2];
 
 /// True when this many samples carry the percentile beyond which one sample in `one_in` lies.
 pub fn is_carried(samples: u64, one_in: u64) -> bool {
@@ -40,7 +40,7 @@ pub fn is_carried(samples: u64, one_in: u64) -> bool {
 }
 
 /// The percentile in nanoseconds, or `None` when the samples do not carry it.
-pub fn carried_ns(histogram: &Histogram<u64>, rung: Rung) -> Option<u64> {
+pub fn carried_ns(histogram: &Histogram<u64>, rung: PercentileSpec) -> Option<u64> {
     is_carried(histogram.len(), rung.one_in).then(|| value_ns(histogram, rung.quantile))
 }
 

@@ -10,7 +10,7 @@ use hdrhistogram::Histogram;
 
 use super::data::{CheckVerdict, Counts, Interval, LatencySet, SCHEMA_VERSION, Verdict, latency_histogram};
 use super::hlog::{self, tagged};
-use super::json::{Document, IntervalDocument, Percentiles, Produce};
+use super::json::{IntervalDocument, Percentiles, Produce, RunReport};
 use super::{folder, page};
 
 /// The largest `report.json` that is read.
@@ -24,7 +24,7 @@ const START_TOLERANCE: Duration = Duration::from_millis(2);
 #[derive(Debug, Clone)]
 pub struct Run {
     /// Everything that the outputs say.
-    pub document: Document,
+    pub document: RunReport,
     /// Latency over the whole window.
     pub latency: LatencySet,
     /// The window cut into intervals, in order of time.
@@ -36,7 +36,7 @@ impl Run {
     /// failed data check outranks a late generator.
     #[must_use]
     pub fn concluded(mut self) -> Run {
-        let Document { check, validity, .. } = &mut self.document;
+        let RunReport { check, validity, .. } = &mut self.document;
         if !check.found.clean() {
             check.verdict = CheckVerdict::Failed;
         }
@@ -86,7 +86,7 @@ impl Run {
 
 /// What keeps a folder from being read as a run.
 #[derive(Debug, thiserror::Error)]
-pub enum StoredError {
+pub enum ReadRunError {
     /// No such file, or no permission.
     #[error("cannot read {}: {source}", path.display())]
     Read {
@@ -154,12 +154,12 @@ pub fn is_run(dir: &Path) -> bool {
 ///
 /// # Errors
 /// A missing, oversized or foreign file, a damaged log entry, or files that do not belong together.
-pub fn read(dir: &Path) -> Result<Run, StoredError> {
+pub fn read(dir: &Path) -> Result<Run, ReadRunError> {
     let path = dir.join("report.json");
-    let document: Document = serde_json::from_slice(&bytes(&path, REPORT_BYTES_MAX)?)
-        .map_err(|source| StoredError::NotAReport { path: path.clone(), source })?;
+    let document: RunReport = serde_json::from_slice(&bytes(&path, REPORT_BYTES_MAX)?)
+        .map_err(|source| ReadRunError::NotAReport { path: path.clone(), source })?;
     if document.schema_version != SCHEMA_VERSION {
-        return Err(StoredError::Schema { path, found: document.schema_version });
+        return Err(ReadRunError::Schema { path, found: document.schema_version });
     }
     let mut intervals: Vec<Interval> = document
         .intervals
@@ -181,7 +181,7 @@ pub fn read(dir: &Path) -> Result<Run, StoredError> {
     let path = dir.join("latency.hlog");
     let log = bytes(&path, HLOG_BYTES_MAX)?;
     let latency =
-        add_log(&log, &mut intervals).map_err(|(entry, reason)| StoredError::Log { path, entry, reason })?;
+        add_log(&log, &mut intervals).map_err(|(entry, reason)| ReadRunError::Log { path, entry, reason })?;
     let run = Run { document, latency, intervals };
     agree(&run, dir)?;
     Ok(run)
@@ -192,11 +192,11 @@ fn seconds(value: f64) -> Duration {
     Duration::try_from_secs_f64(value).unwrap_or_default()
 }
 
-fn bytes(path: &Path, max: u64) -> Result<Vec<u8>, StoredError> {
-    let failed = |source| StoredError::Read { path: path.to_path_buf(), source };
+fn bytes(path: &Path, max: u64) -> Result<Vec<u8>, ReadRunError> {
+    let failed = |source| ReadRunError::Read { path: path.to_path_buf(), source };
     let bytes = fs::metadata(path).map_err(failed)?.len();
     if bytes > max {
-        return Err(StoredError::TooLarge { path: path.to_path_buf(), bytes, max });
+        return Err(ReadRunError::TooLarge { path: path.to_path_buf(), bytes, max });
     }
     fs::read(path).map_err(failed)
 }
@@ -232,7 +232,7 @@ fn add(into: &mut Option<Histogram<u64>>, histogram: &Histogram<u64>) -> Result<
     into.get_or_insert_with(latency_histogram).add(histogram).map_err(|e| e.to_string())
 }
 
-fn agree(run: &Run, dir: &Path) -> Result<(), StoredError> {
+fn agree(run: &Run, dir: &Path) -> Result<(), ReadRunError> {
     let Run { document, latency, .. } = run;
     let produce = &document.produce;
     let counts = [
@@ -244,7 +244,7 @@ fn agree(run: &Run, dir: &Path) -> Result<(), StoredError> {
     for ((tag, histogram), figures) in tagged(latency).into_iter().zip(counts) {
         let (in_log, in_report) = (histogram.map_or(0, Histogram::len), figures.map_or(0, |f| f.count));
         if in_log != in_report {
-            return Err(StoredError::Disagree { dir: dir.to_path_buf(), tag, in_log, in_report });
+            return Err(ReadRunError::Disagree { dir: dir.to_path_buf(), tag, in_log, in_report });
         }
     }
     Ok(())

@@ -7,20 +7,22 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-use super::cluster::{self, Cluster, Failover, Killed, Replication};
-use super::curve::{Bound, CURVE_SCHEMA_VERSION, CurveDocument, CurveKind, CurveLimit, CurvePoint, Found};
+use super::cluster::{self, Cluster, Failover, KilledBroker, Replication};
+use super::curve::{
+    CURVE_SCHEMA_VERSION, CurveDocument, CurveKind, CurveLimit, CurvePoint, LimitingFactor, SearchResult,
+};
 use super::data::{
     Acks, Arrivals, BrokerFacts, BufferMode, CheckVerdict, Counts, DurabilityMode, Floor, FloorGroup,
-    FloorUnit, Floors, FloorsSource, Interval, LATENCY_NS_MAX, LatencySet, LoadSettings, MachineFingerprint,
-    Origin, SCHEMA_VERSION, Setting, Setup, Share, SloResult, Verdict, latency_histogram,
+    FloorRatio, FloorUnit, Floors, FloorsSource, Interval, LATENCY_NS_MAX, LatencySet, LoadSettings,
+    MachineFingerprint, Origin, SCHEMA_VERSION, Setting, SetupTimes, SloResult, Verdict, latency_histogram,
 };
 use super::disk::{DiskInterval, DiskUse, DiskWork};
 use super::floors::rounded;
-use super::json::{Check, Document, Percentiles, Produce, Rates, Transactions, Validity};
-use super::profile::{Hot, Profile};
-use super::stages::{BrokerStages, CoreBusy, Mark, MarkKind, StageTime};
+use super::json::{Check, Percentiles, Produce, Rates, RunReport, Transactions, Validity};
+use super::profile::{HotFunction, Profile};
+use super::stages::{BrokerEvent, BrokerEventKind, BrokerStages, CoreBusy, StageTime};
 use super::{Run, calendar, data};
-use crate::load::check::Findings;
+use crate::load::check::DataCheckCounts;
 use crate::load::random::Random;
 
 /// Seconds in the made-up run.
@@ -95,13 +97,14 @@ fn stages() -> BrokerStages {
 }
 
 /// What its broker would have done when: the stall of the run is a slow flush.
-fn marks() -> Vec<Mark> {
-    let mark = |kind, second: u32, count| Mark { kind, start_s: f64::from(second), length_s: 1.0, count };
-    let mut all: Vec<Mark> =
-        (0..30).step_by(2).map(|s| mark(MarkKind::SegmentRolled, s, 1 + u64::from(s % 5))).collect();
-    all.extend([4, 12, 20, 28].map(|s| mark(MarkKind::Checkpoint, s, 1)));
-    all.extend([6, 12, 13, 21].map(|s| mark(MarkKind::Retention, s, 4)));
-    all.push(mark(MarkKind::SlowFlush, 11, 3));
+fn marks() -> Vec<BrokerEvent> {
+    let mark =
+        |kind, second: u32, count| BrokerEvent { kind, start_s: f64::from(second), length_s: 1.0, count };
+    let mut all: Vec<BrokerEvent> =
+        (0..30).step_by(2).map(|s| mark(BrokerEventKind::SegmentRolled, s, 1 + u64::from(s % 5))).collect();
+    all.extend([4, 12, 20, 28].map(|s| mark(BrokerEventKind::Checkpoint, s, 1)));
+    all.extend([6, 12, 13, 21].map(|s| mark(BrokerEventKind::Retention, s, 4)));
+    all.push(mark(BrokerEventKind::SlowFlush, 11, 3));
     all
 }
 
@@ -126,7 +129,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
     let read: u64 = intervals.iter().map(|interval| interval.counts.records_out).sum();
     let rates = |records| Rates::of(records, records * RECORD_BYTES, Duration::from_secs(SECONDS));
     let machine = machine();
-    let document = Document {
+    let document = RunReport {
         schema_version: SCHEMA_VERSION,
         run_id: calendar::run_id(STARTED_UNIX_MS, &machine.hardware_id),
         tool_version: "0.1.0 (a1b2c3d)".to_string(),
@@ -162,7 +165,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         produce: Produce::default(),
         end_to_end_us: None,
         fetch_us: None,
-        setup: Setup { created_ms: 4.2, led_ms: 6.8, touched_ms: 9.1 },
+        setup: SetupTimes { created_ms: 4.2, led_ms: 6.8, touched_ms: 9.1 },
         slo: vec![SloResult {
             key: "produce.response_us.p99".to_string(),
             limit: "< 50ms".to_string(),
@@ -173,7 +176,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             verdict: CheckVerdict::Passed,
             sent: 7 * records / 6,
             acked: 7 * records / 6,
-            found: Findings { read: 7 * records / 6, ..Findings::default() },
+            found: DataCheckCounts { read: 7 * records / 6, ..DataCheckCounts::default() },
         },
         validity: Validity {
             late_share: 0.0002,
@@ -198,7 +201,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
 
 /// Three brokers, a third of whose response time is replication.
 fn cluster(records: u64) -> Cluster {
-    let side = |p50: f64| cluster::Side {
+    let side = |p50: f64| cluster::ReplicationRun {
         throughput: Rates::of(records / 2, records / 2 * RECORD_BYTES, Duration::from_secs(SECONDS / 2)),
         response_us: Some(spread(p50, records / 2)),
     };
@@ -225,13 +228,13 @@ fn transactions(records: u64) -> Transactions {
 
 /// One of them dies, and the others take over.
 fn failover() -> Failover {
-    let killed = Some(Killed { node: 2, led: 2, after_s: (SECONDS / 2) as f64 });
+    let killed = Some(KilledBroker { node: 2, led: 2, after_s: (SECONDS / 2) as f64 });
     Failover { partitions: 2, pause_ms: 812.4, lost: Some(0), killed }
 }
 
 /// What a profiler would say.
 fn profile() -> Profile {
-    let hot = |share, module: &str, symbol: &str| Hot {
+    let hot = |share, module: &str, symbol: &str| HotFunction {
         share,
         module: module.to_string(),
         symbol: symbol.to_string(),
@@ -333,9 +336,9 @@ fn floors() -> Floors {
     }
 }
 
-fn shares() -> Vec<Share> {
+fn shares() -> Vec<FloorRatio> {
     let (ours, limit) = (391.0, 226.0);
-    vec![Share {
+    vec![FloorRatio {
         figure: "produce.response_us.p50".to_string(),
         floor: "durable echo at the same rate".to_string(),
         rows: vec!["echo_rate".to_string()],
@@ -349,7 +352,7 @@ fn shares() -> Vec<Share> {
 }
 
 /// A made-up search whose broker takes `run.load`'s rate and little more.
-pub fn curve(run: &Document) -> CurveDocument {
+pub fn curve(run: &RunReport) -> CurveDocument {
     let points = [
         (5_000.0, 0.8),
         (10_000.0, 0.9),
@@ -378,7 +381,7 @@ pub fn curve(run: &Document) -> CurveDocument {
                 achieved_share: achieved / rate,
                 late_share: 0.0,
                 held: achieved == rate,
-                stopped_by: (achieved < rate).then_some(Bound::Rate),
+                stopped_by: (achieved < rate).then_some(LimitingFactor::Rate),
                 response_us: response,
                 end_to_end_us: None,
                 cpu_seconds: Some(rate / 5_000.0),
@@ -403,11 +406,11 @@ pub fn curve(run: &Document) -> CurveDocument {
             label: "p99.9 ≤ 20ms".to_string(),
             us: 20_000.0,
         }),
-        found: Some(Found {
+        found: Some(SearchResult {
             records_per_s: 30_000.0,
             mb_per_s: 30.72,
             next_records_per_s: Some(35_000.0),
-            stopped_by: Some(Bound::Rate),
+            stopped_by: Some(LimitingFactor::Rate),
             sentence: "30,000 records/s meets p99.9 ≤ 20ms; 35,000 failed".to_string(),
         }),
         partial: false,

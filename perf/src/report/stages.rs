@@ -21,13 +21,13 @@ pub struct BrokerStages {
     pub cores: Vec<CoreBusy>,
     /// What it did when, in order of time; a second in which a kind of work did not happen has none of it.
     #[serde(default)]
-    pub marks: Vec<Mark>,
+    pub marks: Vec<BrokerEvent>,
 }
 
 /// Work that may show in latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum MarkKind {
+pub enum BrokerEventKind {
     /// A segment was closed and the next begun.
     SegmentRolled,
     /// A checkpoint was taken.
@@ -40,9 +40,9 @@ pub enum MarkKind {
     SlowFlush,
 }
 
-impl MarkKind {
+impl BrokerEventKind {
     /// All of them, in the order in which they are drawn.
-    pub const ALL: [MarkKind; 5] =
+    pub const ALL: [BrokerEventKind; 5] =
         [Self::SegmentRolled, Self::Checkpoint, Self::Retention, Self::Compaction, Self::SlowFlush];
 
     /// As drawn.
@@ -59,9 +59,9 @@ impl MarkKind {
 
 /// Work of one kind between two looks at the broker's counters.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Mark {
+pub struct BrokerEvent {
     /// Which.
-    pub kind: MarkKind,
+    pub kind: BrokerEventKind,
     /// From the start of the window to the earlier look, seconds.
     pub start_s: f64,
     /// Between the looks, seconds.

@@ -8,7 +8,7 @@ use super::Run;
 use super::cluster::sentences;
 use super::data::{CheckVerdict, LatencySet, OTHERS_SHARE_MAX};
 use super::disk::per_s;
-use super::json::{Document, Percentiles, Transactions};
+use super::json::{Percentiles, RunReport, Transactions};
 use super::quantile::{LADDER, carried_ns};
 use super::{terminal, units, validity};
 
@@ -69,7 +69,7 @@ fn table(out: &mut String, latency: &LatencySet) {
 }
 
 /// The same load with one replica, beside the rows above.
-fn one_replica(out: &mut String, document: &Document) {
+fn one_replica(out: &mut String, document: &RunReport) {
     let both = document.cluster.as_ref().and_then(|cluster| cluster.replication.as_ref());
     let Some(figures) = both.and_then(|both| both.without.response_us) else { return };
     row(out, "1 replica", figures, "planned→acked without replication");
@@ -83,7 +83,7 @@ fn row(out: &mut String, name: &str, figures: Percentiles, meaning: &str) {
     let _ = writeln!(out, " {name:9}{cells}  {meaning}");
 }
 
-fn throughput(out: &mut String, document: &Document) {
+fn throughput(out: &mut String, document: &RunReport) {
     let directions = [
         ("in", Some(document.throughput)),
         ("out", document.throughput_read),
@@ -102,7 +102,7 @@ fn throughput(out: &mut String, document: &Document) {
     }
 }
 
-fn disk(out: &mut String, document: &Document) {
+fn disk(out: &mut String, document: &RunReport) {
     let Some(disk) = &document.disk else { return };
     let rate = |bytes| units::significant(per_s(bytes, disk.window_s) / 1e6);
     let times = disk
@@ -121,7 +121,7 @@ fn disk(out: &mut String, document: &Document) {
 }
 
 /// Explains in parentheses why more records were read than sent. Empty if there is nothing to explain.
-pub(super) fn repeated_reads_note(document: &Document) -> String {
+pub(super) fn repeated_reads_note(document: &RunReport) -> String {
     let read_after_failover = document.failover.as_ref().is_some_and(|failover| failover.lost.is_some());
     let causes = [
         (document.load.groups > 1, "each consumer group reads every record"),
@@ -136,7 +136,7 @@ pub(super) fn repeated_reads_note(document: &Document) -> String {
     format!(" ({})", causes.join("; "))
 }
 
-fn check(out: &mut String, document: &Document) {
+fn check(out: &mut String, document: &RunReport) {
     let check = &document.check;
     let verdict = document.verdict.word();
     let partial = if document.partial { " (PARTIAL: interrupted)" } else { "" };
@@ -198,7 +198,7 @@ fn check(out: &mut String, document: &Document) {
 }
 
 /// Our figures beside the floors of the same run; `*` marks the floor that binds.
-fn shares(out: &mut String, document: &Document) {
+fn shares(out: &mut String, document: &RunReport) {
     for share in &document.share_of_floor {
         let _ = writeln!(
             out,

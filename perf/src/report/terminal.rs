@@ -5,7 +5,7 @@ use std::io;
 use anstream::{AutoStream, ColorChoice};
 use console::Term;
 
-use crate::paint::{Verdict, in_colour};
+use crate::color::{VerdictStyle, in_colour};
 
 /// Continued lines begin this far in, or where the line's second column does.
 const INDENT: usize = 4;
@@ -16,19 +16,19 @@ const LABEL_MAX: usize = 12;
 const COMMAND: &str = "ringlog bench ";
 
 /// Verdict words and how they look; a word that contains another comes first.
-const VERDICTS: [(&str, Verdict); 12] = [
-    ("DATA CHECK FAILED", Verdict::Bad),
-    ("INVALID", Verdict::Bad),
-    ("VALID", Verdict::Good),
-    ("VIOLATED", Verdict::Bad),
-    ("SLOWER", Verdict::Bad),
-    ("FASTER", Verdict::Good),
-    ("slower", Verdict::Bad),
-    ("faster", Verdict::Good),
-    ("DISTURBED", Verdict::Doubtful),
-    ("GENERATOR-BOUND", Verdict::Doubtful),
-    ("NO VERDICT", Verdict::Doubtful),
-    ("no verdict", Verdict::Doubtful),
+const VERDICTS: [(&str, VerdictStyle); 12] = [
+    ("DATA CHECK FAILED", VerdictStyle::Bad),
+    ("INVALID", VerdictStyle::Bad),
+    ("VALID", VerdictStyle::Good),
+    ("VIOLATED", VerdictStyle::Bad),
+    ("SLOWER", VerdictStyle::Bad),
+    ("FASTER", VerdictStyle::Good),
+    ("slower", VerdictStyle::Bad),
+    ("faster", VerdictStyle::Good),
+    ("DISTURBED", VerdictStyle::Doubtful),
+    ("GENERATOR-BOUND", VerdictStyle::Doubtful),
+    ("NO VERDICT", VerdictStyle::Doubtful),
+    ("no verdict", VerdictStyle::Doubtful),
 ];
 
 /// Where text goes.
@@ -163,8 +163,8 @@ mod tests {
 
     #[test]
     fn verdicts_have_colours_and_words_that_contain_them_do_not() {
-        assert_eq!(painted("run VALID\n"), format!("run {}\n", in_colour(Verdict::Good, "VALID")));
-        assert_eq!(painted("INVALID"), in_colour(Verdict::Bad, "INVALID"));
+        assert_eq!(painted("run VALID\n"), format!("run {}\n", in_colour(VerdictStyle::Good, "VALID")));
+        assert_eq!(painted("INVALID"), in_colour(VerdictStyle::Bad, "INVALID"));
         assert_eq!(painted("runs/VALID-1 INVALIDATED"), "runs/VALID-1 INVALIDATED");
         let plain = Screen { width: None, colours: false };
         assert_eq!(plain.shown("VALID and a long line"), "VALID and a long line");

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use super::data::{CheckVerdict, Origin, Verdict};
-use super::json::Document;
+use super::json::RunReport;
 use super::units;
 use crate::bench::builtin;
-use crate::bench::knobs::PACES;
+use crate::bench::load_options::PACES;
 
 /// The largest share of late sends in a valid run.
 const LATE_SHARE_MAX: f64 = 0.01;
@@ -38,7 +38,7 @@ pub fn kept_up(achieved_share: f64) -> bool {
 }
 
 /// Whether nothing is wrong with a run but that the machine's host took CPU time.
-pub fn is_only_taken(document: &Document) -> bool {
+pub fn is_only_taken(document: &RunReport) -> bool {
     let validity = &document.validity;
     document.verdict == Verdict::Invalid
         && validity.reasons.len() == 1
@@ -47,7 +47,7 @@ pub fn is_only_taken(document: &Document) -> bool {
 
 /// What an invalid run leaves its reader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rest {
+pub struct InvalidRunAdvice {
     /// What holds all the same.
     pub holds: Vec<String>,
     /// What to do next: why, and the command.
@@ -55,7 +55,7 @@ pub struct Rest {
 }
 
 /// What is left of a run that does not count; `None` of one that does, and of one whose data are broken.
-pub fn rest(document: &Document) -> Option<Rest> {
+pub fn rest(document: &RunReport) -> Option<InvalidRunAdvice> {
     if document.verdict != Verdict::Invalid {
         return None;
     }
@@ -110,11 +110,11 @@ pub fn rest(document: &Document) -> Option<Rest> {
     if next.is_empty() {
         next.push(("repeat the run".to_string(), command(document, "", &[])));
     }
-    Some(Rest { holds, next })
+    Some(InvalidRunAdvice { holds, next })
 }
 
 /// A command of this run's load that asks this `question` of `ringlog bench`, as short as it can be: what nobody chose is left out, `changed` replaces.
-pub fn command(document: &Document, question: &str, changed: &[(&str, String)]) -> String {
+pub fn command(document: &RunReport, question: &str, changed: &[(&str, String)]) -> String {
     let ours = builtin::workload(Path::new(&document.workload)).map(|(name, _)| name);
     let chosen = |name: &str| {
         let setting = document.settings.iter().find(|setting| setting.name == format!("load.{name}"));
@@ -149,7 +149,7 @@ pub fn command(document: &Document, question: &str, changed: &[(&str, String)]) 
     line
 }
 
-impl Rest {
+impl InvalidRunAdvice {
     /// For a terminal.
     pub fn text(&self) -> String {
         let mut out = String::new();
@@ -174,7 +174,7 @@ mod tests {
     use crate::report::sample;
 
     /// A sample run with these shares, as its report would have it.
-    fn run(steal_share: f64, achieved_share: f64) -> Document {
+    fn run(steal_share: f64, achieved_share: f64) -> RunReport {
         let mut run = sample::run(7);
         let validity = &mut run.document.validity;
         (validity.steal_share, validity.achieved_share) = (Some(steal_share), achieved_share);

@@ -28,8 +28,8 @@ use anyhow::bail;
 use auth::rustls::ClientConfig;
 
 use crate::address::broker_address;
-use crate::exit::Usage;
-use crate::load::access::Access;
+use crate::exit::UsageError;
+use crate::load::access::ConnectionConfig;
 use names::Key;
 use settings::Settings;
 
@@ -69,9 +69,9 @@ impl fmt::Debug for SecurityArgs {
 
 /// What the settings come to.
 #[derive(Clone, Debug)]
-pub struct Profile {
+pub struct ClientProfile {
     /// How connections are made.
-    pub access: Access,
+    pub access: ConnectionConfig,
     /// `bootstrap.servers`, each as `HOST:PORT`; empty if it is not set.
     pub brokers: Vec<String>,
 }
@@ -87,15 +87,15 @@ impl SecurityArgs {
     ///
     /// # Errors
     /// A setting that is unknown, cannot be honoured, or names what cannot be read.
-    pub fn read(&self) -> Result<Profile, Usage> {
+    pub fn read(&self) -> Result<ClientProfile, UsageError> {
         let settings = Settings::read(self.command_config.as_deref(), &self.properties);
-        settings.and_then(|settings| profile(&settings)).map_err(Usage::because)
+        settings.and_then(|settings| profile(&settings)).map_err(UsageError::because)
     }
 
     /// Whom to trust and what to show, for who knows that the other end speaks TLS.
-    pub(crate) fn tls(&self) -> Result<Arc<ClientConfig>, Usage> {
+    pub(crate) fn tls(&self) -> Result<Arc<ClientConfig>, UsageError> {
         let settings = Settings::read(self.command_config.as_deref(), &self.properties);
-        settings.and_then(|settings| tls::config(&settings)).map_err(Usage::because)
+        settings.and_then(|settings| tls::config(&settings)).map_err(UsageError::because)
     }
 }
 
@@ -105,7 +105,7 @@ pub fn help() -> String {
     names::ALL.iter().map(|(_, names, about)| format!("{}\n    {about}\n", names.join(", "))).collect()
 }
 
-fn profile(settings: &Settings) -> anyhow::Result<Profile> {
+fn profile(settings: &Settings) -> anyhow::Result<ClientProfile> {
     let enabled = settings.switch(Key::TlsEnabled)?;
     let (encrypts, logs_in) = match settings.get(Key::Protocol).map(str::to_ascii_uppercase).as_deref() {
         // As rpk has it: who names an authority or a user means to use them.
@@ -123,7 +123,7 @@ fn profile(settings: &Settings) -> anyhow::Result<Profile> {
     if client_id.as_ref().is_some_and(|id| i16::try_from(id.len()).is_err()) {
         bail!("client.id is longer than {} bytes", i16::MAX);
     }
-    let access = Access {
+    let access = ConnectionConfig {
         tls: encrypts.then(|| tls::config(settings)).transpose()?,
         sasl: logs_in.then(|| sasl::login(settings)).transpose()?,
         client_id,
@@ -132,5 +132,5 @@ fn profile(settings: &Settings) -> anyhow::Result<Profile> {
     let scheme = format!("{}://", access.protocol());
     let address = |text: &String| broker_address(text.strip_prefix(&scheme).unwrap_or(text));
     let brokers: Result<_, _> = settings.list(Key::Brokers).iter().map(address).collect();
-    Ok(Profile { access, brokers: brokers.map_err(|why| anyhow::anyhow!("bootstrap.servers: {why}"))? })
+    Ok(ClientProfile { access, brokers: brokers.map_err(|why| anyhow::anyhow!("bootstrap.servers: {why}"))? })
 }

@@ -9,7 +9,7 @@ use anyhow::{Context, bail, ensure};
 use auth::keys::{self, FILE_BYTES_MAX, Identity};
 use auth::rustls::ClientConfig;
 use auth::rustls::pki_types::CertificateDer;
-use auth::tls::{Ciphers, ClientSide};
+use auth::tls::{Ciphers, ClientTlsOptions};
 
 use super::names::Key;
 use super::settings::Settings;
@@ -34,7 +34,7 @@ pub(super) fn config(settings: &Settings) -> anyhow::Result<Arc<ClientConfig>> {
         Some(_) => bail!("ssl.endpoint.identification.algorithm must be https, none or empty"),
     };
     let ciphers = Ciphers { versions: settings.list(Key::Versions), suites: settings.list(Key::Suites) };
-    Ok(ClientSide { identity: identity(settings)?, trusted: trusted(settings)?, checks_names, ciphers }
+    Ok(ClientTlsOptions { identity: identity(settings)?, trusted: trusted(settings)?, checks_names, ciphers }
         .build()?)
 }
 

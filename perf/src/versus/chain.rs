@@ -8,15 +8,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 
 use super::document::{Side, SideDocument};
-use super::lab::{Row, has_tls};
-use super::peer::{Mode, Peer};
+use super::peer::{BrokerDefinition, Mode};
+use super::suite::{Row, has_tls};
 
 /// A walk that is cut off is walked again as a whole: it does not grow without end.
 const ROWS_MAX: usize = 3;
 
 /// One load on one broker.
 #[derive(Debug, Clone)]
-pub(super) struct Lane<'a> {
+pub(super) struct BrokerLoad<'a> {
     /// The first row that has it: names its folders.
     pub(super) row: &'a Row,
     /// Its side in that row.
@@ -28,7 +28,7 @@ pub(super) struct Lane<'a> {
 
 /// One row of a walk.
 #[derive(Debug)]
-pub(super) struct Link<'a> {
+pub(super) struct ChainedRow<'a> {
     pub(super) row: &'a Row,
     pub(super) ours: SideDocument,
     /// Or why there is nothing beside it; then it has no slots.
@@ -39,26 +39,26 @@ pub(super) struct Link<'a> {
 
 /// Rows that are measured together.
 #[derive(Debug, Default)]
-pub(super) struct Chain<'a> {
-    pub(super) links: Vec<Link<'a>>,
-    lanes: Vec<Lane<'a>>,
+pub(super) struct RowChain<'a> {
+    pub(super) links: Vec<ChainedRow<'a>>,
+    lanes: Vec<BrokerLoad<'a>>,
     order: VecDeque<usize>,
 }
 
 /// Description and packages of each side.
-pub(super) type Peers = BTreeMap<Side, (Peer, PathBuf)>;
+pub(super) type Peers = BTreeMap<Side, (BrokerDefinition, PathBuf)>;
 
-impl<'a> Chain<'a> {
+impl<'a> RowChain<'a> {
     /// The lanes in the order of a pair, which counts from 1.
-    pub(super) fn walk(&self, pair: u32) -> Vec<&Lane<'a>> {
+    pub(super) fn walk(&self, pair: u32) -> Vec<&BrokerLoad<'a>> {
         let forwards = self.order.iter().map(|index| &self.lanes[*index]);
         if pair % 2 == 1 { forwards.collect() } else { forwards.rev().collect() }
     }
 
     /// The rows that have a lane, by their index, and its side there.
-    pub(super) fn rows_of(&self, lane: &Lane<'_>) -> Vec<(usize, Side)> {
+    pub(super) fn rows_of(&self, lane: &BrokerLoad<'_>) -> Vec<(usize, Side)> {
         let index = self.lanes.iter().position(|one| one.is(lane));
-        let side = |link: &Link<'_>| match link.lanes {
+        let side = |link: &ChainedRow<'_>| match link.lanes {
             Some([ours, _]) if Some(ours) == index => Some(Side::Ours),
             Some([_, theirs]) if Some(theirs) == index => Some(Side::Theirs),
             _ => None,
@@ -73,17 +73,19 @@ impl<'a> Chain<'a> {
     }
 
     /// Takes a row in, if its loads fit to what is there.
-    fn take(&mut self, row: &'a Row, ours: &Lane<'a>, theirs: &Lane<'a>) -> bool {
+    fn take(&mut self, row: &'a Row, ours: &BrokerLoad<'a>, theirs: &BrokerLoad<'a>) -> bool {
         let ends =
             [self.order.front(), self.order.back()].map(|end| end.map(|index| self.lanes[*index].clone()));
-        let at = |lane: &Lane<'_>| ends.iter().position(|end| end.as_ref().is_some_and(|end| end.is(lane)));
+        let at =
+            |lane: &BrokerLoad<'_>| ends.iter().position(|end| end.as_ref().is_some_and(|end| end.is(lane)));
         let room = self.links.len() < ROWS_MAX;
         let found = match (at(ours), at(theirs)) {
             (Some(end), None) if room => Some((end, theirs)),
             (None, Some(end)) if room => Some((end, ours)),
             _ => None,
         };
-        let known = |lanes: &[Lane<'_>], lane: &Lane<'_>| lanes.iter().position(|one| one.is(lane));
+        let known =
+            |lanes: &[BrokerLoad<'_>], lane: &BrokerLoad<'_>| lanes.iter().position(|one| one.is(lane));
         match found {
             // One that is in the middle already would have to be walked twice.
             Some((end, new)) if known(&self.lanes, new).is_none() => {
@@ -99,14 +101,14 @@ impl<'a> Chain<'a> {
         }
         let lanes = [ours, theirs].map(|lane| known(&self.lanes, lane).expect("it was taken in"));
         let (ours, theirs) = (ours.document.clone(), Ok(theirs.document.clone()));
-        self.links.push(Link { row, ours, theirs, lanes: Some(lanes) });
+        self.links.push(ChainedRow { row, ours, theirs, lanes: Some(lanes) });
         true
     }
 }
 
-impl Lane<'_> {
+impl BrokerLoad<'_> {
     /// Whether it is the same load on the same broker, as long.
-    fn is(&self, other: &Lane<'_>) -> bool {
+    fn is(&self, other: &BrokerLoad<'_>) -> bool {
         let shape = |row: &Row| (row.kind, row.warm, row.duration);
         let same_broker = (self.broker, &self.document) == (other.broker, &other.document);
         same_broker && shape(self.row) == shape(other.row)
@@ -117,22 +119,22 @@ impl Lane<'_> {
 ///
 /// # Errors
 /// A mode that our own broker does not have.
-pub(super) fn chains<'a>(rows: &[&'a Row], peers: &Peers) -> anyhow::Result<Vec<Chain<'a>>> {
-    let mut all: Vec<Chain<'a>> = Vec::new();
+pub(super) fn chains<'a>(rows: &[&'a Row], peers: &Peers) -> anyhow::Result<Vec<RowChain<'a>>> {
+    let mut all: Vec<RowChain<'a>> = Vec::new();
     for row in rows {
         let (ours, theirs) = lanes(row, peers);
         let ours = ours.map_err(anyhow::Error::msg)?;
         match theirs {
             Ok(theirs) => {
                 if !all.last_mut().is_some_and(|last| last.take(row, &ours, &theirs)) {
-                    let mut chain = Chain::default();
+                    let mut chain = RowChain::default();
                     chain.take(row, &ours, &theirs);
                     all.push(chain);
                 }
             }
             Err(reason) => {
-                let link = Link { row, ours: ours.document, theirs: Err(reason), lanes: None };
-                all.push(Chain { links: vec![link], ..Chain::default() });
+                let link = ChainedRow { row, ours: ours.document, theirs: Err(reason), lanes: None };
+                all.push(RowChain { links: vec![link], ..RowChain::default() });
             }
         }
     }
@@ -140,7 +142,10 @@ pub(super) fn chains<'a>(rows: &[&'a Row], peers: &Peers) -> anyhow::Result<Vec<
 }
 
 /// Our load of a row, and theirs or why there is none.
-fn lanes<'a>(row: &'a Row, peers: &Peers) -> (Result<Lane<'a>, String>, Result<Lane<'a>, String>) {
+fn lanes<'a>(
+    row: &'a Row,
+    peers: &Peers,
+) -> (Result<BrokerLoad<'a>, String>, Result<BrokerLoad<'a>, String>) {
     let lane = |side, broker, word: &str, workload: &str, flags: &[String]| {
         let (peer, _) = &peers[&broker];
         match peer.mode(word) {
@@ -148,7 +153,7 @@ fn lanes<'a>(row: &'a Row, peers: &Peers) -> (Result<Lane<'a>, String>, Result<L
                 Err(format!("the definition of {} {} has no TLS settings", peer.title, peer.version))
             }
             Some(mode) => {
-                Ok(Lane { row, side, broker, document: side_document(peer, mode, workload, flags) })
+                Ok(BrokerLoad { row, side, broker, document: side_document(peer, mode, workload, flags) })
             }
             None => Err(format!("{} {} offers no {word} mode", peer.title, peer.version)),
         }
@@ -167,13 +172,13 @@ fn lanes<'a>(row: &'a Row, peers: &Peers) -> (Result<Lane<'a>, String>, Result<L
 }
 
 /// Settings of a topic in a mode.
-pub(super) fn topic(peer: &Peer, mode: &Mode) -> BTreeMap<String, String> {
+pub(super) fn topic(peer: &BrokerDefinition, mode: &Mode) -> BTreeMap<String, String> {
     let mut all = peer.topic.clone();
     all.extend(mode.topic.clone());
     all
 }
 
-fn side_document(peer: &Peer, mode: &Mode, workload: &str, flags: &[String]) -> SideDocument {
+fn side_document(peer: &BrokerDefinition, mode: &Mode, workload: &str, flags: &[String]) -> SideDocument {
     SideDocument {
         broker: format!("{} {}", peer.title, peer.version),
         mode: mode.name.clone(),
@@ -187,7 +192,7 @@ fn side_document(peer: &Peer, mode: &Mode, workload: &str, flags: &[String]) -> 
 
 #[cfg(test)]
 mod tests {
-    use super::super::lab::Lab;
+    use super::super::suite::Suite;
     use super::*;
 
     fn perf() -> PathBuf {
@@ -195,17 +200,19 @@ mod tests {
     }
 
     fn peers(theirs: &str) -> Peers {
-        let peer = |name: &str| (Peer::read(&perf().join("peers"), name).expect("a peer"), PathBuf::new());
+        let peer = |name: &str| {
+            (BrokerDefinition::read(&perf().join("peers"), name).expect("a peer"), PathBuf::new())
+        };
         BTreeMap::from([(Side::Ours, peer("ringlog")), (Side::Theirs, peer(theirs))])
     }
 
-    fn walked(chain: &Chain<'_>, pair: u32) -> Vec<(Side, String)> {
+    fn walked(chain: &RowChain<'_>, pair: u32) -> Vec<(Side, String)> {
         chain.walk(pair).iter().map(|lane| (lane.broker, lane.document.mode.clone())).collect()
     }
 
     #[test]
     fn rows_with_a_load_in_common_are_one_walk_with_that_load_between_the_others() {
-        let lab = Lab::read(&perf()).expect("the lab");
+        let lab = Suite::read(&perf()).expect("the lab");
         let names = ["saturated-16k", "saturated-16k-flushed"].map(str::to_string);
         let rows = lab.rows(false, &names).expect("rows");
         let all = chains(&rows, &peers("kafka")).expect("chains");
@@ -218,7 +225,7 @@ mod tests {
 
     #[test]
     fn in_every_walk_of_the_repository_a_rows_lanes_are_neighbours_and_no_load_runs_twice() {
-        let lab = Lab::read(&perf()).expect("the lab");
+        let lab = Suite::read(&perf()).expect("the lab");
         for peer in ["kafka", "tansu", "ringlog"] {
             let rows = lab.rows(true, &[]).expect("rows");
             let all = chains(&rows, &peers(peer)).expect("chains");
@@ -226,7 +233,8 @@ mod tests {
             for chain in &all {
                 let walk = chain.walk(1);
                 for (index, link) in chain.links.iter().enumerate().filter(|(_, link)| link.theirs.is_ok()) {
-                    let has = |lane: &&&Lane<'_>| chain.rows_of(lane).iter().any(|(row, _)| *row == index);
+                    let has =
+                        |lane: &&&BrokerLoad<'_>| chain.rows_of(lane).iter().any(|(row, _)| *row == index);
                     let at: Vec<usize> =
                         walk.iter().enumerate().filter(|(_, lane)| has(lane)).map(|(at, _)| at).collect();
                     assert_eq!(at.len(), 2, "{peer}: {}", link.row.name);
@@ -241,7 +249,7 @@ mod tests {
 
     #[test]
     fn a_row_without_another_side_stands_alone_and_says_why() {
-        let lab = Lab::read(&perf()).expect("the lab");
+        let lab = Suite::read(&perf()).expect("the lab");
         let rows = lab.rows(false, &["depth1-flushed".to_string()]).expect("a row");
         let all = chains(&rows, &peers("tansu")).expect("chains");
         assert!(all[0].links[0].theirs.as_ref().is_err_and(|why| why.contains("flushed")), "{all:?}");

@@ -7,10 +7,10 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::disk_idle::DiskIdleWait;
 use super::figures;
-use super::quiet::Quiet;
-use crate::compare::compared::Compared;
-use crate::compare::stats::{Better, Comparison, Finding};
+use crate::compare::metric_comparison::MetricComparison;
+use crate::compare::stats::{BetterDirection, Comparison, Finding};
 use crate::report::data::{MachineFingerprint, WarmUpFacts};
 
 /// The version of `versus.json`. It rises when a key changes its meaning or goes away.
@@ -18,7 +18,7 @@ pub const SCHEMA_VERSION: u32 = 1;
 
 /// The whole document.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Document {
+pub struct VersusReport {
     /// [`SCHEMA_VERSION`] of the writer.
     pub schema_version: u32,
     /// Version of the tool.
@@ -41,7 +41,7 @@ pub struct Document {
     pub rows: Vec<RowDocument>,
 }
 
-impl Document {
+impl VersusReport {
     /// Title and version of ours, and of the other broker if a row has one. `brokers` lacks those that were
     /// started for one slot each.
     pub fn names(&self) -> Vec<&str> {
@@ -192,7 +192,7 @@ pub struct SlotDocument {
     /// Its warm-up.
     pub warm_up: Option<WarmUpFacts>,
     /// The wait for the disk before it.
-    pub quiet: Option<Quiet>,
+    pub quiet: Option<DiskIdleWait>,
     /// Where its time went.
     #[serde(default)]
     pub time: SlotTime,
@@ -227,7 +227,7 @@ pub struct SlotTime {
 
 impl SlotTime {
     /// Of `seconds` altogether, what is known from elsewhere and what is left.
-    pub(super) fn of(seconds: f64, start_s: f64, quiet: &Quiet, report: Option<&Value>) -> Self {
+    pub(super) fn of(seconds: f64, start_s: f64, quiet: &DiskIdleWait, report: Option<&Value>) -> Self {
         let of = |key: &str| report.and_then(|report| report[key].as_f64()).unwrap_or(0.0);
         let wall = |key: &str| report.and_then(|report| report[key]["wall_s"].as_f64()).unwrap_or(0.0);
         let measured_s = wall("throughput").max(wall("throughput_read"));
@@ -261,7 +261,7 @@ pub struct ResultDocument {
     /// Of the medians.
     pub unit: String,
     /// Which way it improves.
-    pub better: Better,
+    pub better: BetterDirection,
     /// Median of our slots.
     pub ours: Option<f64>,
     /// Median of the others.
@@ -300,12 +300,12 @@ pub enum GoalVerdict {
 
 impl RowDocument {
     /// Its figures as every comparison has them, ours first.
-    pub fn compared(&self) -> Vec<Compared> {
+    pub fn compared(&self) -> Vec<MetricComparison> {
         let one = |result: &ResultDocument| {
             let of = |slot: &SlotDocument| slot.values.get(&result.figure).copied().flatten();
             let runs =
                 figures::pairs(&self.slots).filter_map(|(ours, theirs)| Some((of(ours)?, of(theirs)?)));
-            let compared = Compared {
+            let compared = MetricComparison {
                 metric: result.figure.clone(),
                 label: result.label.clone(),
                 unit: result.unit.clone(),
@@ -319,7 +319,7 @@ impl RowDocument {
                 finding: Finding::TooFewPairs,
                 runs: runs.collect(),
             };
-            compared.judged(Better::Higher)
+            compared.judged(BetterDirection::Higher)
         };
         self.results.iter().map(one).collect()
     }
@@ -366,10 +366,10 @@ pub(super) fn read_row(path: &Path) -> anyhow::Result<Option<RowDocument>> {
 ///
 /// # Errors
 /// No such file, or one of another schema.
-pub fn read(dir: &Path) -> anyhow::Result<Document> {
+pub fn read(dir: &Path) -> anyhow::Result<VersusReport> {
     let path = dir.join("versus.json");
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let document: Document = serde_json::from_str(&text).with_context(|| path.display().to_string())?;
+    let document: VersusReport = serde_json::from_str(&text).with_context(|| path.display().to_string())?;
     anyhow::ensure!(
         document.schema_version == SCHEMA_VERSION,
         "{} has schema version {}; this program reads {SCHEMA_VERSION}",

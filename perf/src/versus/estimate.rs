@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use super::VersusArgs;
-use super::chain::{Chain, Lane, Peers};
+use super::chain::{BrokerLoad, Peers, RowChain};
 use super::document::Side;
-use super::lab::{Kind, Lab};
-use crate::bench::{quantity::Span, workload};
+use super::suite::{Kind, Suite};
+use crate::bench::{quantity::DurationArg, workload};
 use crate::load::CALIBRATION;
 use crate::report::units;
 
@@ -25,15 +25,15 @@ const PRELOAD_BYTES_PER_S: f64 = 400e6;
 /// What is about to happen, and how long it will take.
 pub(super) fn announce(
     args: &VersusArgs,
-    lab: &Lab,
-    (walks, free): (&[Chain<'_>], &[Chain<'_>]),
+    lab: &Suite,
+    (walks, free): (&[RowChain<'_>], &[RowChain<'_>]),
     peers: &Peers,
-    duration: Span,
+    duration: DurationArg,
     (dir, out): (&Path, &Path),
 ) {
     let theirs = &peers[&Side::Theirs].0;
     let workloads = dir.join("workloads");
-    let of = |walks: &[Chain<'_>], pairs: u32| {
+    let of = |walks: &[RowChain<'_>], pairs: u32| {
         let lanes = || walks.iter().flat_map(|walk| walk.walk(1));
         let beside = lanes().any(|lane| lane.broker == Side::Theirs && lane.row.kind == Kind::Load);
         let warm = theirs.warm.at_least.filter(|_| beside).map_or(0.0, |span| span.0.as_secs_f64());
@@ -41,7 +41,7 @@ pub(super) fn announce(
         warm + slots.sum::<f64>()
     };
     let seconds = of(walks, args.pairs) + of(free, 1);
-    let names = |walk: &Chain<'_>| {
+    let names = |walk: &RowChain<'_>| {
         walk.links.iter().map(|link| link.row.name.as_str()).collect::<Vec<_>>().join(" + ")
     };
     eprintln!(
@@ -57,7 +57,7 @@ pub(super) fn announce(
 
 /// Seconds that the slots of a lane take when their warm-ups end as early as they can: after two windows in the first,
 /// after one in those that are held against it.
-fn lane_s(lab: &Lab, lane: &Lane<'_>, slots: u32, workloads: &Path, duration: Span) -> f64 {
+fn lane_s(lab: &Suite, lane: &BrokerLoad<'_>, slots: u32, workloads: &Path, duration: DurationArg) -> f64 {
     let row = lane.row;
     let window = row.duration.unwrap_or(duration).0.as_secs_f64();
     let warm = if row.warm { lab.rule.window.0.as_secs_f64() } else { 0.0 };
@@ -77,20 +77,27 @@ mod tests {
     use std::path::PathBuf;
 
     use super::super::chain::chains;
-    use super::super::peer::Peer;
+    use super::super::peer::BrokerDefinition;
     use super::*;
 
     #[test]
     fn an_estimate_counts_warm_ups_preloads_and_maxima_that_are_found_first() {
         let perf = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let lab = Lab::read(perf).expect("the lab of this repository");
-        let peer = |name: &str| (Peer::read(&perf.join("peers"), name).expect("a peer"), PathBuf::new());
+        let lab = Suite::read(perf).expect("the lab of this repository");
+        let peer =
+            |name: &str| (BrokerDefinition::read(&perf.join("peers"), name).expect("a peer"), PathBuf::new());
         let peers: Peers = [(Side::Ours, peer("ringlog")), (Side::Theirs, peer("kafka"))].into();
         let seconds = |name: &str, slots: u32| {
             let rows = lab.rows(false, &[name.to_string()]).expect(name);
             let walks = chains(&rows, &peers).expect("a walk");
             let lane = *walks[0].walk(1).iter().find(|lane| lane.side == Side::Ours).expect("ours");
-            lane_s(&lab, lane, slots, &perf.join("workloads"), Span(std::time::Duration::from_secs(30)))
+            lane_s(
+                &lab,
+                lane,
+                slots,
+                &perf.join("workloads"),
+                DurationArg(std::time::Duration::from_secs(30)),
+            )
         };
         let (first, window) = (lab.rule.window.0.as_secs_f64(), 30.0 + lab.rule.window.0.as_secs_f64());
         let plain = window + OVERHEAD_S;

@@ -5,29 +5,29 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::document::{ResultDocument, Side, SlotDocument};
-use super::lab::Lab;
-use crate::compare::figure::Figure;
-use crate::compare::stats::{self, Better};
+use super::suite::Suite;
+use crate::compare::metric::MetricSpec;
+use crate::compare::stats::{self, BetterDirection};
 
 /// The row's figures of one report.
-pub(super) fn values(lab: &Lab, figures: &[String], report: &Value) -> BTreeMap<String, Option<f64>> {
+pub(super) fn values(lab: &Suite, figures: &[String], report: &Value) -> BTreeMap<String, Option<f64>> {
     let of = |name: &String| Some((name.clone(), lab.figure.get(name)?.of(report)));
     figures.iter().filter_map(of).collect()
 }
 
 /// Each figure over all pairs.
-pub(super) fn results(lab: &Lab, figures: &[String], slots: &[SlotDocument]) -> Vec<ResultDocument> {
+pub(super) fn results(lab: &Suite, figures: &[String], slots: &[SlotDocument]) -> Vec<ResultDocument> {
     figures.iter().filter_map(|name| Some(result(name, lab.figure.get(name)?, slots))).collect()
 }
 
 /// One figure over all pairs.
-pub(super) fn result(name: &str, figure: &Figure, slots: &[SlotDocument]) -> ResultDocument {
+pub(super) fn result(name: &str, figure: &MetricSpec, slots: &[SlotDocument]) -> ResultDocument {
     let of = |slot: &SlotDocument| slot.values.get(name).copied().flatten();
     let side = |side| stats::median(slots.iter().filter(|slot| slot.side == side).filter_map(of));
     let pairs: Vec<(f64, f64)> = pairs(slots)
         .map(|(ours, theirs)| {
             let (ours, theirs) = (of(ours).unwrap_or(f64::NAN), of(theirs).unwrap_or(f64::NAN));
-            if figure.better == Better::Higher { (theirs, ours) } else { (ours, theirs) }
+            if figure.better == BetterDirection::Higher { (theirs, ours) } else { (ours, theirs) }
         })
         .collect();
     ResultDocument {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::document::{Side, SlotDocument};
-use super::lab::Lab;
+use super::suite::Suite;
 
 /// A slot that nothing disturbed.
 pub(super) fn slot(pair: u32, side: Side, value: f64) -> SlotDocument {
@@ -24,7 +24,7 @@ pub(super) fn slot(pair: u32, side: Side, value: f64) -> SlotDocument {
 }
 
 /// `p99` is a figure by itself, `share` one beside a floor of the same run.
-pub(super) fn lab() -> Lab {
+pub(super) fn lab() -> Suite {
     let text = "[rule]\nwindow = '5s'\ntolerance = 0.05\nwarm-max = '1s'\nquiet-max = '1s'\ndirty-max = '1MiB'\n\
                 slot-bytes = '1GiB'\ngoals-against = 'x'\n[figure.p99]\nlabel = 'p99'\nunit = 'us'\nbetter = 'lower'\npath = 'p'\n\
                 [figure.share]\nlabel = 's'\nunit = '×'\nbetter = 'lower'\npath = 'share_of_floor[figure=p].ratio'\n\

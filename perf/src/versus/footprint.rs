@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::peer::Peer;
-use super::process::{Place, Running};
+use super::peer::BrokerDefinition;
+use super::process::{BrokerEnvironment, RunningBroker};
 use super::slot::Load;
 
 /// How long it is left alone before its memory at rest is read.
@@ -16,15 +16,15 @@ const REST: Duration = Duration::from_secs(10);
 /// Starts, rests, loads, ends; the load's report with `footprint` added: `ready_ms`, `resident_idle_bytes` and
 /// `resident_loaded_bytes`.
 pub(super) fn run<'a>(
-    (peer, home): (&Peer, &Path),
-    place: &Place,
-    load: impl FnOnce(&Running) -> Load<'a>,
+    (peer, home): (&BrokerDefinition, &Path),
+    place: &BrokerEnvironment,
+    load: impl FnOnce(&RunningBroker) -> Load<'a>,
     out: &Path,
     stop: &AtomicBool,
 ) -> anyhow::Result<Value> {
     std::fs::create_dir_all(out)?;
-    let place = Place { logs: out.to_path_buf(), certificate: None, ..place.clone() };
-    let running = Running::start(peer, home, &place, "footprint")?;
+    let place = BrokerEnvironment { logs: out.to_path_buf(), certificate: None, ..place.clone() };
+    let running = RunningBroker::start(peer, home, &place, "footprint")?;
     let rested = Instant::now() + REST;
     while Instant::now() < rested && !stop.load(Ordering::Relaxed) {
         std::thread::sleep(Duration::from_millis(100));

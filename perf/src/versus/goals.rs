@@ -14,7 +14,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::document::{GoalDocument, GoalVerdict, ResultDocument, RowDocument, Side, SlotDocument};
-use super::lab::{Goal, Lab};
+use super::suite::{Goal, Suite};
 use crate::compare::stats;
 use crate::report::validity::is_disturbed;
 
@@ -28,7 +28,7 @@ pub(super) fn disturbed(report: &Value) -> bool {
 }
 
 /// Judges the goals of a row that was measured before by what is asked and in doubt today; `out` holds its reports.
-pub(super) fn judge_anew(lab: &Lab, row: &mut RowDocument, out: &Path) {
+pub(super) fn judge_anew(lab: &Suite, row: &mut RowDocument, out: &Path) {
     for slot in row.slots.iter_mut().filter(|slot| slot.disturbed.is_none()) {
         let report = std::fs::read_to_string(out.join(&slot.folder).join("report.json"));
         let report = report.ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
@@ -44,7 +44,7 @@ pub(super) fn judge_anew(lab: &Lab, row: &mut RowDocument, out: &Path) {
 
 /// Whether a goal was reached. `not_measured` says why there are no slots.
 pub(super) fn judge(
-    lab: &Lab,
+    lab: &Suite,
     goal: &Goal,
     results: &[ResultDocument],
     slots: &[SlotDocument],
@@ -101,7 +101,7 @@ pub(super) fn judge(
     }
 }
 
-fn is_in_doubt(lab: &Lab, goal: &Goal, verdict: GoalVerdict, slots: &[SlotDocument]) -> bool {
+fn is_in_doubt(lab: &Suite, goal: &Goal, verdict: GoalVerdict, slots: &[SlotDocument]) -> bool {
     // A median stands between undisturbed values as long as fewer than half of them are disturbed.
     let suffered = |side: Side| {
         let of_side = || slots.iter().filter(|slot| slot.side == side);

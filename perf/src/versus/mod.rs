@@ -29,6 +29,7 @@
 //! - Goals are defined in `versus.toml`, never in code.
 
 mod chain;
+pub mod disk_idle;
 pub mod document;
 mod estimate;
 mod figures;
@@ -36,27 +37,27 @@ mod figures;
 mod fixture;
 mod footprint;
 mod goals;
-mod house;
-mod lab;
+mod harness;
 mod peer;
 mod process;
-pub mod quiet;
 mod row;
 mod run;
 #[cfg(feature = "sample-reports")]
 pub mod sample;
 mod slot;
+mod suite;
 mod table;
 
 use std::path::PathBuf;
 
 pub use document::{
-    Document, GoalDocument, GoalVerdict, ResultDocument, RowDocument, SCHEMA_VERSION, SlotDocument, SlotTime,
+    GoalDocument, GoalVerdict, ResultDocument, RowDocument, SCHEMA_VERSION, SlotDocument, SlotTime,
+    VersusReport,
 };
 pub use run::{Interrupted, run};
 
-use crate::bench::quantity::Span;
-use crate::places;
+use crate::bench::quantity::DurationArg;
+use crate::default_dirs;
 
 /// `ringlog bench versus`
 #[derive(clap::Args, Clone, Debug)]
@@ -88,9 +89,9 @@ pub struct VersusArgs {
     pub unpinned: bool,
     /// How long to measure in each run [default: 10s]
     #[arg(long, value_name = "TIME")]
-    pub duration: Option<Span>,
+    pub duration: Option<DurationArg>,
     /// Directory for both brokers' temporary data; must be on a real disk [default: same as `ringlog bench`]
-    #[arg(long, value_name = "DIR", default_value_os_t = places::data(), hide_default_value = true)]
+    #[arg(long, value_name = "DIR", default_value_os_t = default_dirs::data(), hide_default_value = true)]
     pub data: PathBuf,
     /// Directory with versus.toml, peers and workloads [default: perf in a checkout, otherwise the built-in files]
     #[arg(long, value_name = "DIR")]

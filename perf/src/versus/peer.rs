@@ -20,12 +20,12 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use serde::Deserialize;
 
-use crate::bench::quantity::Span;
+use crate::bench::quantity::DurationArg;
 
 /// A description.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) struct Peer {
+pub(super) struct BrokerDefinition {
     /// The name of the file; filled on reading.
     #[serde(skip)]
     pub(super) name: String,
@@ -40,10 +40,10 @@ pub(super) struct Peer {
     /// Programs that must be on the path.
     #[serde(default)]
     pub(super) needs: Vec<String>,
-    pub(super) fetch: Option<Fetch>,
-    pub(super) start: Start,
+    pub(super) fetch: Option<DownloadSpec>,
+    pub(super) start: StartSpec,
     #[serde(default)]
-    pub(super) warm: Warm,
+    pub(super) warm: WarmUpSpec,
     /// Settings of every topic.
     #[serde(default)]
     pub(super) topic: BTreeMap<String, String>,
@@ -53,7 +53,7 @@ pub(super) struct Peer {
 /// Where its packages come from.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) struct Fetch {
+pub(super) struct DownloadSpec {
     /// Commands, one after the other.
     pub(super) steps: Vec<Vec<String>>,
     /// A file below `{home}` that is there when they have been run.
@@ -63,7 +63,7 @@ pub(super) struct Fetch {
 /// How it starts.
 #[derive(Deserialize, Debug, Clone)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) struct Start {
+pub(super) struct StartSpec {
     /// Files written to `{run}` before: name there → file beside the description, its words replaced.
     #[serde(default)]
     pub(super) files: BTreeMap<String, String>,
@@ -77,19 +77,19 @@ pub(super) struct Start {
     #[serde(default)]
     pub(super) env: BTreeMap<String, String>,
     /// How long until it must answer Metadata with a broker.
-    pub(super) ready_within: Span,
+    pub(super) ready_within: DurationArg,
     /// How long it may take to end after SIGTERM.
-    pub(super) stop_within: Span,
+    pub(super) stop_within: DurationArg,
 }
 
 /// What it needs after its start before any slot counts, beside what every slot does.
 #[derive(Deserialize, Debug, Clone, Default)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) struct Warm {
+pub(super) struct WarmUpSpec {
     /// Seconds of saturating load at least; zero for none.
-    pub(super) at_least: Option<Span>,
+    pub(super) at_least: Option<DurationArg>,
     /// And at most.
-    pub(super) at_most: Option<Span>,
+    pub(super) at_most: Option<DurationArg>,
 }
 
 /// What an acknowledgement of it means.
@@ -106,9 +106,9 @@ pub(super) struct Mode {
     pub(super) topic: BTreeMap<String, String>,
 }
 
-impl Peer {
+impl BrokerDefinition {
     /// Reads `DIR/NAME.toml`.
-    pub(super) fn read(dir: &Path, name: &str) -> anyhow::Result<Peer> {
+    pub(super) fn read(dir: &Path, name: &str) -> anyhow::Result<BrokerDefinition> {
         let path = dir.join(format!("{name}.toml"));
         let text = std::fs::read_to_string(&path).with_context(|| {
             format!(
@@ -117,7 +117,7 @@ impl Peer {
                 known(dir)
             )
         })?;
-        let mut peer: Peer = toml::from_str(&text).with_context(|| path.display().to_string())?;
+        let mut peer: BrokerDefinition = toml::from_str(&text).with_context(|| path.display().to_string())?;
         anyhow::ensure!(!peer.start.command.is_empty(), "{}: start.command is empty", path.display());
         peer.name = name.to_string();
         // Its commands run in another folder.
@@ -148,9 +148,9 @@ fn known(dir: &Path) -> String {
 
 /// Words and what they stand for.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Words(Vec<(&'static str, String)>);
+pub(super) struct Placeholders(Vec<(&'static str, String)>);
 
-impl Words {
+impl Placeholders {
     pub(super) fn set(&mut self, word: &'static str, value: impl Into<String>) {
         self.0.push((word, value.into()));
     }
@@ -171,22 +171,22 @@ mod tests {
     fn the_descriptions_of_the_repository_are_sound() {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers");
         for name in known(&dir).split(", ") {
-            let peer = Peer::read(&dir, name).expect(name);
+            let peer = BrokerDefinition::read(&dir, name).expect(name);
             for file in peer.start.files.values() {
                 assert!(dir.join(file).is_file(), "{name}: {file}");
             }
             assert!(peer.mode("unflushed").or(peer.mode("flushed")).is_some(), "{name} has a mode");
         }
-        let ringlog = Peer::read(&dir, "ringlog").expect("our own");
+        let ringlog = BrokerDefinition::read(&dir, "ringlog").expect("our own");
         assert!(ringlog.mode("flushed").is_some_and(|mode| mode.flushed));
         assert!(ringlog.mode("relaxed").is_some_and(|mode| !mode.flushed));
-        let error = Peer::read(&dir, "nobody").expect_err("no file").to_string();
+        let error = BrokerDefinition::read(&dir, "nobody").expect_err("no file").to_string();
         assert!(error.contains("kafka, ") && error.contains("ringlog"), "{error}");
     }
 
     #[test]
     fn words_are_replaced_wherever_they_stand() {
-        let mut words = Words::default();
+        let mut words = Placeholders::default();
         words.set("home", "/h");
         words.set("port", "9");
         assert_eq!(

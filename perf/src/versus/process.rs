@@ -12,13 +12,13 @@ use anyhow::{Context, bail};
 use rustix::process::{Pid, Signal, kill_process_group};
 use wire::metadata;
 
-use super::peer::{Peer, Words};
-use crate::bench::child::Usage;
-use crate::exit::Precondition;
-use crate::load::access::Access;
+use super::peer::{BrokerDefinition, Placeholders};
+use crate::bench::child::ResourceUsage;
+use crate::exit::PreconditionError;
+use crate::load::access::ConnectionConfig;
 use crate::load::client::Client;
 use crate::process::{end_within, last_words};
-use crate::scratch::Scratch;
+use crate::scratch::ScratchDir;
 use crate::security::certificate::Certificate;
 
 /// How often a starting broker is asked whether it is there.
@@ -29,7 +29,7 @@ const AWAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Where brokers run and what they leave.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct BrokerEnvironment {
     /// Fetched packages, kept.
     pub(super) homes: PathBuf,
     /// Data of running brokers, gone with them.
@@ -43,10 +43,10 @@ pub(super) struct Place {
 }
 
 /// Fetches a peer's packages unless they are there; returns where they are.
-pub(super) fn fetch(peer: &Peer, place: &Place) -> anyhow::Result<PathBuf> {
+pub(super) fn fetch(peer: &BrokerDefinition, place: &BrokerEnvironment) -> anyhow::Result<PathBuf> {
     for program in &peer.needs {
         if !on_path(program) {
-            bail!(Precondition::new(format!("{} needs `{program}` in PATH; install it", peer.title)));
+            bail!(PreconditionError::new(format!("{} needs `{program}` in PATH; install it", peer.title)));
         }
     }
     let home = std::path::absolute(place.homes.join(format!("{}-{}", peer.name, peer.version)))?;
@@ -56,7 +56,7 @@ pub(super) fn fetch(peer: &Peer, place: &Place) -> anyhow::Result<PathBuf> {
     }
     eprintln!("fetch   {} {} into {}", peer.title, peer.version, home.display());
     std::fs::create_dir_all(&home).with_context(|| format!("cannot create {}", home.display()))?;
-    let mut words = Words::default();
+    let mut words = Placeholders::default();
     words.set("here", peer.here.to_string_lossy());
     words.set("home", home.to_string_lossy());
     for step in &fetch.steps {
@@ -78,7 +78,7 @@ fn on_path(program: &str) -> bool {
 }
 
 /// Runs one command to its end; an error has the end of what it said.
-fn step_by(step: &[String], words: &Words, dir: &Path) -> anyhow::Result<()> {
+fn step_by(step: &[String], words: &Placeholders, dir: &Path) -> anyhow::Result<()> {
     let [program, arguments @ ..] = step else { bail!("the broker definition has an empty step") };
     let output = Command::new(words.fill(program))
         .args(arguments.iter().map(|argument| words.fill(argument)))
@@ -97,22 +97,27 @@ fn step_by(step: &[String], words: &Words, dir: &Path) -> anyhow::Result<()> {
 
 /// A broker that runs. It is killed and its data removed when the value goes.
 #[derive(Debug)]
-pub(super) struct Running {
-    pub(super) peer: Peer,
+pub(super) struct RunningBroker {
+    pub(super) peer: BrokerDefinition,
     pub(super) address: String,
     /// Where it speaks TLS, if its place has a certificate.
     pub(super) tls_address: String,
     /// From start to the first answer that names a broker.
     pub(super) ready: Duration,
     child: Child,
-    _place: Scratch,
+    _place: ScratchDir,
     asleep: bool,
 }
 
-impl Running {
+impl RunningBroker {
     /// Starts `peer` in an empty folder named after `role` and waits until it is ready.
-    pub(super) fn start(peer: &Peer, home: &Path, place: &Place, role: &str) -> anyhow::Result<Running> {
-        let scratch = Scratch::new(&std::path::absolute(&place.data)?, role)
+    pub(super) fn start(
+        peer: &BrokerDefinition,
+        home: &Path,
+        place: &BrokerEnvironment,
+        role: &str,
+    ) -> anyhow::Result<RunningBroker> {
+        let scratch = ScratchDir::new(&std::path::absolute(&place.data)?, role)
             .with_context(|| format!("cannot create a data directory for {}", peer.title))?;
         let [run, data] = ["run", "data"].map(|name| scratch.path().join(name));
         for dir in [&run, &data] {
@@ -150,7 +155,7 @@ impl Running {
         let begun = Instant::now();
         let child = spawn_on(&crate::load::cpus::listed(&place.cores), &mut command)
             .with_context(|| format!("cannot start {}", peer.title))?;
-        let mut running = Running {
+        let mut running = RunningBroker {
             peer: peer.clone(),
             address: format!("127.0.0.1:{port}"),
             tls_address: words.fill("127.0.0.1:{port3}"),
@@ -173,7 +178,7 @@ impl Running {
 
     /// Resident memory now, bytes.
     pub(super) fn resident(&self) -> Option<u64> {
-        Some(Usage::of(self.pid()).rss_bytes).filter(|bytes| *bytes > 0)
+        Some(ResourceUsage::of(self.pid()).rss_bytes).filter(|bytes| *bytes > 0)
     }
 
     fn await_ready(&mut self, within: Duration) -> anyhow::Result<()> {
@@ -221,7 +226,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningBroker {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
         let _ = self.child.wait();
@@ -229,7 +234,13 @@ impl Drop for Running {
 }
 
 /// The words of one start, and its first port.
-fn words(peer: &Peer, home: &Path, place: &Place, run: &Path, data: &Path) -> anyhow::Result<(Words, u16)> {
+fn words(
+    peer: &BrokerDefinition,
+    home: &Path,
+    place: &BrokerEnvironment,
+    run: &Path,
+    data: &Path,
+) -> anyhow::Result<(Placeholders, u16)> {
     // All are held until all are known, so that they differ.
     let held: Vec<TcpListener> = (0..3)
         .map(|_| TcpListener::bind("127.0.0.1:0"))
@@ -237,7 +248,7 @@ fn words(peer: &Peer, home: &Path, place: &Place, run: &Path, data: &Path) -> an
         .context("cannot find a free port")?;
     let ports: Vec<u16> = held.iter().map(|l| Ok(l.local_addr()?.port())).collect::<std::io::Result<_>>()?;
     let exe = std::env::current_exe().context("cannot locate the ringlog executable")?;
-    let mut words = Words::default();
+    let mut words = Placeholders::default();
     words.set("here", peer.here.to_string_lossy());
     words.set("home", home.to_string_lossy());
     words.set("run", run.to_string_lossy());
@@ -269,7 +280,7 @@ fn spawn_on(cpus: &[u32], command: &mut Command) -> anyhow::Result<Child> {
 
 /// Whether a broker there answers Metadata with at least one broker.
 fn answers(address: &str) -> bool {
-    let Ok(mut client) = Client::connect(address, &Access::default()) else { return false };
+    let Ok(mut client) = Client::connect(address, &ConnectionConfig::default()) else { return false };
     let request = metadata::Request { topics: Some(Vec::new()), ..metadata::Request::default() };
     client.call::<_, metadata::Response<'_>>(&request).is_ok_and(|answer| !answer.brokers.is_empty())
 }
@@ -278,7 +289,7 @@ fn answers(address: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn peer(command: &str) -> Peer {
+    fn peer(command: &str) -> BrokerDefinition {
         let text = format!(
             "title = 'T'\nversion = '1'\n[start]\ncommand = {command}\nready-within = '2s'\nstop-within = '1s'\n\
              [[mode]]\nname = 'm'\nflushed = false\nmeaning = ''\n"
@@ -286,9 +297,9 @@ mod tests {
         toml::from_str(&text).expect("a description")
     }
 
-    fn place(dir: &Path) -> Place {
+    fn place(dir: &Path) -> BrokerEnvironment {
         let cpu = crate::load::cpus::usable_cpus()[0].to_string();
-        Place {
+        BrokerEnvironment {
             homes: dir.join("homes"),
             data: dir.join("data"),
             logs: dir.to_path_buf(),
@@ -302,7 +313,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let place = place(dir.path());
         let peer = peer("['sh', '-c', 'echo no such luck; exit 3']");
-        let error = Running::start(&peer, dir.path(), &place, "theirs").expect_err("it ends");
+        let error = RunningBroker::start(&peer, dir.path(), &place, "theirs").expect_err("it ends");
         let said = format!("{error:#}");
         assert!(said.contains("no such luck") && said.contains("exit status: 3"), "{said}");
         assert_eq!(std::fs::read_dir(&place.data).expect("a folder").count(), 0);
@@ -315,7 +326,7 @@ mod tests {
         let mut peer = peer("['true']");
         peer.name = "p".to_string();
         let steps = vec![vec!["sh".to_string(), "-c".to_string(), "echo x >> {home}/count".to_string()]];
-        peer.fetch = Some(super::super::peer::Fetch { steps, proof: "count".to_string() });
+        peer.fetch = Some(super::super::peer::DownloadSpec { steps, proof: "count".to_string() });
         let home = fetch(&peer, &place).expect("fetched");
         assert_eq!(fetch(&peer, &place).expect("there already"), home);
         assert_eq!(std::fs::read_to_string(home.join("count")).expect("the proof"), "x\n");

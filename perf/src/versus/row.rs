@@ -7,16 +7,16 @@ use std::time::Instant;
 use anyhow::bail;
 use serde_json::Value;
 
-use super::chain::{Chain, Lane, Link};
+use super::chain::{BrokerLoad, ChainedRow, RowChain};
+use super::disk_idle::DiskIdleWait;
 use super::document::{RowDocument, Side, SlotDocument, SlotTime};
-use super::house::House;
-use super::lab::{Kind, Row, has_tls};
-use super::process::Running;
-use super::quiet::Quiet;
+use super::harness::Harness;
+use super::process::RunningBroker;
 use super::slot::Load;
+use super::suite::{Kind, Row, has_tls};
 use super::{figures, footprint, goals};
-use crate::bench::quantity::Span;
-use crate::exit::Precondition;
+use crate::bench::quantity::DurationArg;
+use crate::exit::PreconditionError;
 use crate::exit::sentence;
 use crate::load::clock;
 use crate::load::warm::WarmEnd;
@@ -33,26 +33,26 @@ const BYTES_MIN: u64 = 1 << 30;
 
 /// One slot of a walk, before it becomes a slot of its rows.
 #[derive(Debug)]
-struct Measured {
+struct SlotResult {
     pair: u32,
     folder: String,
     tries: u32,
     report: Result<Value, String>,
-    quiet: Quiet,
+    quiet: DiskIdleWait,
     bytes_max: u64,
     time: SlotTime,
 }
 
 /// What a walk has found so far, by row.
 #[derive(Debug)]
-struct Found {
+struct RowResults {
     slots: Vec<Vec<SlotDocument>>,
     /// Why a row is measured no further: a load that fails in its first slot would fail in all, each for minutes.
     given_up: Vec<Option<String>>,
 }
 
-impl Found {
-    fn of(chain: &Chain<'_>) -> Self {
+impl RowResults {
+    fn of(chain: &RowChain<'_>) -> Self {
         let rows = chain.links.len();
         Self { slots: vec![Vec::new(); rows], given_up: vec![None; rows] }
     }
@@ -65,19 +65,19 @@ struct Target<'a> {
     pid: u32,
 }
 
-impl House<'_> {
+impl Harness<'_> {
     /// Measures the rows of a walk; `command` is how each is measured again.
     pub(super) fn measure(
         &mut self,
-        chain: &Chain<'_>,
+        chain: &RowChain<'_>,
         pairs: u32,
-        duration: Span,
+        duration: DurationArg,
         command: impl Fn(&Row) -> String,
     ) -> anyhow::Result<Vec<RowDocument>> {
         let started_unix_ms = u64::try_from(clock::wall_ms()).unwrap_or(0);
         let ceilings = chain.links.iter().map(|link| self.ceiling(link, duration));
         let ceilings: Vec<Option<f64>> = ceilings.collect::<anyhow::Result<_>>()?;
-        let mut found = Found::of(chain);
+        let mut found = RowResults::of(chain);
         for pair in 1..=pairs {
             self.walk(chain, (pair, duration), &ceilings, &mut found)?;
         }
@@ -96,10 +96,10 @@ impl House<'_> {
     /// One slot of each lane, for every row of the walk.
     pub(super) fn one_each(
         &mut self,
-        chain: &Chain<'_>,
-        duration: Span,
+        chain: &RowChain<'_>,
+        duration: DurationArg,
     ) -> anyhow::Result<Vec<Vec<SlotDocument>>> {
-        let mut found = Found::of(chain);
+        let mut found = RowResults::of(chain);
         self.walk(chain, (0, duration), &vec![None; chain.links.len()], &mut found)?;
         let mut slots = found.slots;
         slots.iter_mut().for_each(|slots| slots.sort_by_key(|slot| slot.side));
@@ -108,10 +108,10 @@ impl House<'_> {
 
     fn walk(
         &mut self,
-        chain: &Chain<'_>,
-        (pair, duration): (u32, Span),
+        chain: &RowChain<'_>,
+        (pair, duration): (u32, DurationArg),
         ceilings: &[Option<f64>],
-        found: &mut Found,
+        found: &mut RowResults,
     ) -> anyhow::Result<()> {
         for lane in chain.walk(pair) {
             let rows = chain.rows_of(lane);
@@ -136,7 +136,7 @@ impl House<'_> {
 
     fn row_document(
         &self,
-        link: &Link<'_>,
+        link: &ChainedRow<'_>,
         slots: Vec<SlotDocument>,
         given_up: Option<String>,
     ) -> RowDocument {
@@ -169,7 +169,7 @@ impl House<'_> {
 
     /// What the generator reaches with our load of a row on a broker that keeps nothing, while ours are stopped. `None`
     /// where that is no question, or is what the row is about.
-    fn ceiling(&mut self, link: &Link<'_>, duration: Span) -> anyhow::Result<Option<f64>> {
+    fn ceiling(&mut self, link: &ChainedRow<'_>, duration: DurationArg) -> anyhow::Result<Option<f64>> {
         let row = link.row;
         let about_it = row.ours_flags.iter().any(|flag| flag == "--share-of-limit");
         // That broker speaks no TLS, and a ceiling in plain text would be too high.
@@ -183,14 +183,19 @@ impl House<'_> {
         self.watch.await_space();
         self.rest(None);
         let nobody = Target { address: "127.0.0.1:0", pid: 0 };
-        let lane = Lane { row, side: Side::Ours, broker: Side::Ours, document: link.ours.clone() };
+        let lane = BrokerLoad { row, side: Side::Ours, broker: Side::Ours, document: link.ours.clone() };
         let found = self.load_of(&lane, nobody, duration, self.lab.rule.slot_bytes.0).ceiling()?;
         self.ceilings.insert(load, found);
         Ok(Some(found))
     }
 
     /// One slot.
-    fn slot(&mut self, lane: &Lane<'_>, pair: u32, duration: Span) -> anyhow::Result<Measured> {
+    fn slot(
+        &mut self,
+        lane: &BrokerLoad<'_>,
+        pair: u32,
+        duration: DurationArg,
+    ) -> anyhow::Result<SlotResult> {
         let name = if pair == 0 { "unpinned".to_string() } else { format!("{pair:02}") };
         let folder = format!("{}/{name}-{}", lane.row.name, lane.side.word());
         let out = self.out.join(&folder);
@@ -210,7 +215,7 @@ impl House<'_> {
             let quiet = self.watch.wait(waited);
             let bytes = self.lab.rule.slot_bytes.0.min(self.watch.free().saturating_sub(RESERVE));
             if bytes < BYTES_MIN {
-                bail!(Precondition::new(format!(
+                bail!(PreconditionError::new(format!(
                     "the disk has {:.1} GiB free, too little for a run; free some space or choose \
                      another disk with --data",
                     quiet.free_bytes as f64 / (1u64 << 30) as f64
@@ -226,11 +231,11 @@ impl House<'_> {
         };
         self.remember(lane, &out, report.as_ref().ok());
         let time = SlotTime::of(began.elapsed().as_secs_f64(), start_s, &quiet, report.as_ref().ok());
-        Ok(Measured { pair, folder, tries, report, quiet, bytes_max, time })
+        Ok(SlotResult { pair, folder, tries, report, quiet, bytes_max, time })
     }
 
     /// A slot that had settled and counts is what the next one of its load is held against.
-    fn remember(&mut self, lane: &Lane<'_>, out: &Path, report: Option<&Value>) {
+    fn remember(&mut self, lane: &BrokerLoad<'_>, out: &Path, report: Option<&Value>) {
         let settled = |report: &Value| report["warm_up"]["end"] == "agreed" && report["verdict"] == "valid";
         let key = (lane.broker, load_name(lane));
         match report {
@@ -239,8 +244,14 @@ impl House<'_> {
         }
     }
 
-    fn load(&self, lane: &Lane<'_>, duration: Span, bytes: u64, out: &Path) -> anyhow::Result<Value> {
-        let load = |running: &Running| {
+    fn load(
+        &self,
+        lane: &BrokerLoad<'_>,
+        duration: DurationArg,
+        bytes: u64,
+        out: &Path,
+    ) -> anyhow::Result<Value> {
+        let load = |running: &RunningBroker| {
             let address = if has_tls(&lane.document.flags) { &running.tls_address } else { &running.address };
             let target = Target { address, pid: running.pid() };
             self.load_of(lane, target, duration, bytes)
@@ -254,7 +265,13 @@ impl House<'_> {
         }
     }
 
-    fn load_of<'b>(&'b self, lane: &'b Lane<'_>, target: Target<'_>, duration: Span, bytes: u64) -> Load<'b> {
+    fn load_of<'b>(
+        &'b self,
+        lane: &'b BrokerLoad<'_>,
+        target: Target<'_>,
+        duration: DurationArg,
+        bytes: u64,
+    ) -> Load<'b> {
         Load {
             workload: self.workload(&lane.document.workload),
             flags: &lane.document.flags,
@@ -274,7 +291,7 @@ impl House<'_> {
         }
     }
 
-    fn slot_document(&self, row: &Row, side: Side, measured: &Measured) -> SlotDocument {
+    fn slot_document(&self, row: &Row, side: Side, measured: &SlotResult) -> SlotDocument {
         let quiet = measured.quiet;
         let mut notes = Vec::new();
         if !quiet.reached {
@@ -318,7 +335,7 @@ impl House<'_> {
 }
 
 /// Tells the loads of one broker apart.
-fn load_name(lane: &Lane<'_>) -> String {
+fn load_name(lane: &BrokerLoad<'_>) -> String {
     let document = &lane.document;
     format!("{} {} {}", document.workload, document.mode, document.flags.join(" "))
 }

@@ -9,14 +9,14 @@ use anyhow::Context;
 
 use super::VersusArgs;
 use super::chain::{Peers, chains};
-use super::document::{self, Document, RowDocument, RuleDocument, SCHEMA_VERSION, Side};
-use super::house::House;
-use super::lab::{Lab, Row};
-use super::peer::Peer;
-use super::process::{self, Place};
-use super::quiet::Watch;
+use super::disk_idle::DiskIdleMonitor;
+use super::document::{self, RowDocument, RuleDocument, SCHEMA_VERSION, Side, VersusReport};
+use super::harness::Harness;
+use super::peer::BrokerDefinition;
+use super::process::{self, BrokerEnvironment};
+use super::suite::{Row, Suite};
 use super::{estimate, goals, table};
-use crate::bench::{self, quantity::Span};
+use crate::bench::{self, quantity::DurationArg};
 use crate::exit;
 use crate::load::clock;
 use crate::report::{calendar, folder, machine, page};
@@ -39,21 +39,21 @@ pub struct Interrupted;
 /// Whatever kept it from starting or a broker from running. Rows that were finished before are kept.
 pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
     let dir = bench::builtin::lab(args.lab.as_ref())?;
-    let lab = Lab::read(&dir).map_err(exit::Usage::because)?;
+    let lab = Suite::read(&dir).map_err(exit::UsageError::because)?;
     let peers = dir.join("peers");
-    let peer = |name: &str| Peer::read(&peers, name).map_err(exit::Usage::because);
+    let peer = |name: &str| BrokerDefinition::read(&peers, name).map_err(exit::UsageError::because);
     let (ours, theirs) = (peer(OURS)?, peer(&args.peer)?);
-    let rows = lab.rows(args.full, &args.row).map_err(exit::Usage::because)?;
-    let duration = args.duration.unwrap_or(Span(std::time::Duration::from_secs(DURATION_S)));
+    let rows = lab.rows(args.full, &args.row).map_err(exit::UsageError::because)?;
+    let duration = args.duration.unwrap_or(DurationArg(std::time::Duration::from_secs(DURATION_S)));
     std::fs::create_dir_all(&args.data).with_context(|| format!("cannot create {}", args.data.display()))?;
     bench::disk::check(&args.data, 0)?;
     let machine = machine::fingerprint(&args.data);
     let started_unix_ms = u64::try_from(clock::wall_ms()).unwrap_or(0);
     let run_id = calendar::run_id(started_unix_ms, &machine.hardware_id);
     let out = folder::create(args.out.as_deref(), &format!("versus-{}-{run_id}", args.peer))?;
-    folder::claim(&out, "table.md").map_err(exit::Usage::because)?;
+    folder::claim(&out, "table.md").map_err(exit::UsageError::because)?;
     let earlier = earlier(&out);
-    check_machine(earlier.as_ref(), &machine.hardware_id).map_err(exit::Usage::because)?;
+    check_machine(earlier.as_ref(), &machine.hardware_id).map_err(exit::UsageError::because)?;
     let mut done = finished(&out, &rows)?;
     let left: Vec<&Row> = rows.iter().filter(|row| !done.contains_key(&row.name)).copied().collect();
     let free = || rows.iter().filter(|row| lacks_unpinned(args, row, done.get(&row.name))).copied();
@@ -68,7 +68,7 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
     }
 
     let stop: Arc<AtomicBool> = crate::stop::on_signal()?;
-    let place = Place {
+    let place = BrokerEnvironment {
         homes: args.data.join("peers"),
         data: args.data.join("versus"),
         logs: out.clone(),
@@ -83,20 +83,20 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
         *home = process::fetch(peer, &place)?;
     }
     let rule = &lab.rule;
-    let mut house = House {
+    let mut house = Harness {
         lab: &lab,
         dir: &dir,
         out: &out,
         place,
         load_core: args.generator_core(),
         stop: &stop,
-        watch: Watch::new(&args.data, rule.dirty_max.0, rule.quiet_max.0),
+        watch: DiskIdleMonitor::new(&args.data, rule.dirty_max.0, rule.quiet_max.0),
         peers,
         running: BTreeMap::new(),
         warm_for: BTreeMap::new(),
         ceilings: BTreeMap::new(),
     };
-    let mut document = Document {
+    let mut document = VersusReport {
         schema_version: SCHEMA_VERSION,
         tool_version: env!("CARGO_PKG_VERSION").to_string(),
         command_line: command_line(args),
@@ -181,13 +181,13 @@ fn finished(out: &Path, rows: &[&Row]) -> anyhow::Result<BTreeMap<String, RowDoc
 }
 
 /// What an earlier run left in this folder.
-fn earlier(out: &Path) -> Option<Document> {
+fn earlier(out: &Path) -> Option<VersusReport> {
     let text = std::fs::read_to_string(out.join("versus.json")).ok()?;
     serde_json::from_str(&text).ok()
 }
 
 /// Figures of two machines never stand in one table.
-fn check_machine(earlier: Option<&Document>, hardware_id: &str) -> anyhow::Result<()> {
+fn check_machine(earlier: Option<&VersusReport>, hardware_id: &str) -> anyhow::Result<()> {
     let other = earlier.map(|document| &document.machine.hardware_id).filter(|id| *id != hardware_id);
     match other {
         Some(id) => anyhow::bail!(
@@ -200,8 +200,8 @@ fn check_machine(earlier: Option<&Document>, hardware_id: &str) -> anyhow::Resul
 
 /// Writes everything that is finished, rows of earlier commands too.
 fn save(
-    document: &mut Document,
-    lab: &Lab,
+    document: &mut VersusReport,
+    lab: &Suite,
     done: &BTreeMap<String, RowDocument>,
     out: &Path,
 ) -> anyhow::Result<()> {
@@ -228,7 +228,7 @@ fn save(
 }
 
 /// The command that measures one row again.
-fn command(args: &VersusArgs, row: &Row, duration: Span) -> String {
+fn command(args: &VersusArgs, row: &Row, duration: DurationArg) -> String {
     let mut line = format!("ringlog bench versus {} --row {}", args.peer, row.name);
     if duration.0.as_secs() != DURATION_S {
         line.push_str(&format!(" --duration {duration}"));
@@ -282,10 +282,10 @@ mod tests {
         let args = |line: &str| {
             let line = ["bench", "versus", "kafka"].into_iter().chain(line.split(' '));
             let bench = bench::Bench::parse(line).expect("it parses");
-            let Some(bench::Question::Versus(args)) = bench.question else { panic!("it is a versus") };
+            let Some(bench::BenchCommand::Versus(args)) = bench.question else { panic!("it is a versus") };
             args
         };
-        let lab = Lab::read(Path::new(env!("CARGO_MANIFEST_DIR"))).expect("the lab");
+        let lab = Suite::read(Path::new(env!("CARGO_MANIFEST_DIR"))).expect("the lab");
         let named = |name: &str| lab.row.iter().find(|row| row.name == name).expect("a row");
         let (judged, unjudged) = (named("saturated-16k"), named("partitions-1000-theirs"));
         assert!(!lacks_unpinned(&args("--full"), judged, Some(&row)), "it is there");

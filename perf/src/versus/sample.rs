@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use super::disk_idle::DiskIdleWait;
 use super::document::{
-    BrokerDocument, Document, GoalDocument, GoalVerdict, ResultDocument, RowDocument, RuleDocument,
-    SCHEMA_VERSION, Side, SideDocument, SlotDocument, SlotTime,
+    BrokerDocument, GoalDocument, GoalVerdict, ResultDocument, RowDocument, RuleDocument, SCHEMA_VERSION,
+    Side, SideDocument, SlotDocument, SlotTime, VersusReport,
 };
 use super::figures;
-use super::quiet::Quiet;
-use crate::compare::figure::Figure;
-use crate::compare::stats::Better;
+use crate::compare::metric::MetricSpec;
+use crate::compare::stats::BetterDirection;
 use crate::report::data::{WarmEnd, WarmUpFacts, WarmWindowFacts};
 use crate::report::{Run, units};
 
@@ -26,20 +26,20 @@ const STEP_MS: u64 = 60_000;
 ///
 /// # Errors
 /// Files that cannot be written.
-pub fn write(dir: &Path, run: impl FnMut(u64, f64) -> Run) -> io::Result<Document> {
+pub fn write(dir: &Path, run: impl FnMut(u64, f64) -> Run) -> io::Result<VersusReport> {
     made_of(run, |made, folder| made.write(&dir.join(folder)).map(drop))
 }
 
 /// The document alone, of equal runs.
 #[cfg(test)]
-pub(super) fn document() -> Document {
+pub(super) fn document() -> VersusReport {
     made_of(|_, _| crate::report::sample::run(7), |_, _| Ok(())).expect("nothing is written")
 }
 
 fn made_of(
     mut run: impl FnMut(u64, f64) -> Run,
     keep: impl Fn(&Run, &str) -> io::Result<()>,
-) -> io::Result<Document> {
+) -> io::Result<VersusReport> {
     let mut slots = Vec::new();
     let mut machine = None;
     for pair in 1..=PAIRS {
@@ -58,10 +58,10 @@ fn made_of(
         }
     }
     let machine = machine.expect("a row has slots");
-    let results =
-        [("p99", "µs", Better::Lower), ("throughput", "MB/s", Better::Higher)].map(|(name, unit, better)| {
+    let results = [("p99", "µs", BetterDirection::Lower), ("throughput", "MB/s", BetterDirection::Higher)]
+        .map(|(name, unit, better)| {
             let (label, unit) = (name.to_string(), unit.to_string());
-            let figure = Figure { label, unit, better, path: String::new(), over: None, scale: 1.0 };
+            let figure = MetricSpec { label, unit, better, path: String::new(), over: None, scale: 1.0 };
             figures::result(name, &figure, &slots)
         });
     let started_unix_ms = 1_795_331_550_000;
@@ -107,7 +107,7 @@ fn made_of(
         goals: Vec::new(),
         ..row.clone()
     };
-    Ok(Document {
+    Ok(VersusReport {
         schema_version: SCHEMA_VERSION,
         tool_version: "0.1.0 (a1b2c3d)".to_string(),
         command_line: "ringlog bench versus sample --full".to_string(),
@@ -151,7 +151,7 @@ fn slot(pair: u32, side: Side, folder: String, mb_per_s: f64, p99: Option<f64>) 
             before: None,
             windows: (0..windows).map(window).collect(),
         }),
-        quiet: Some(Quiet {
+        quiet: Some(DiskIdleWait {
             seconds: 1.2,
             reached: true,
             dirty_bytes: 0,

@@ -11,8 +11,8 @@ use anyhow::{Context, bail};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::lab::Rule;
-use crate::bench::quantity::{Bytes, Span};
+use super::suite::Rule;
+use crate::bench::quantity::{Bytes, DurationArg};
 use crate::bench::{Bench, generator_ceiling};
 use crate::process::{end_within, last_words, signal};
 use crate::security::certificate::Certificate;
@@ -65,11 +65,11 @@ impl Load<'_> {
         flag("broker-name", self.name.clone());
         flag("broker-cores", self.broker_cores.to_string());
         flag("data", self.data.display().to_string());
-        flag("duration", Span(self.duration).to_string());
+        flag("duration", DurationArg(self.duration).to_string());
         flag("disk-budget", Bytes(self.bytes).to_string());
         match self.warm {
             Some(rule) => {
-                flag("warmup", Span(WARM_UP_MIN).to_string());
+                flag("warmup", DurationArg(WARM_UP_MIN).to_string());
                 flag("warmup-tolerance", rule.tolerance.to_string());
                 flag("warmup-window", rule.window.to_string());
                 flag("warmup-max", rule.warm_max.to_string());
@@ -167,10 +167,10 @@ mod tests {
     #[test]
     fn a_slots_command_is_one_that_the_bench_takes() {
         let rule = Rule {
-            window: Span(Duration::from_secs(5)),
+            window: DurationArg(Duration::from_secs(5)),
             tolerance: 0.05,
-            warm_max: Span(Duration::from_secs(90)),
-            quiet_max: Span(Duration::from_secs(1)),
+            warm_max: DurationArg(Duration::from_secs(90)),
+            quiet_max: DurationArg(Duration::from_secs(1)),
             dirty_max: Bytes(1),
             goals_against: String::new(),
             slot_bytes: Bytes(1 << 30),
@@ -199,7 +199,7 @@ mod tests {
         let free = parsed(&Load { core: None, flags: &[], ..load });
         assert_eq!((free.args.load_core, free.args.unpinned), (None, true));
         assert_eq!(bench.args.broker_pid, Some(7));
-        assert_eq!(bench.args.knobs.duration, Some(Span(Duration::from_millis(1500))));
-        assert_eq!(bench.args.knobs.warmup_max, Some(Span(Duration::from_secs(90))));
+        assert_eq!(bench.args.knobs.duration, Some(DurationArg(Duration::from_millis(1500))));
+        assert_eq!(bench.args.knobs.warmup_max, Some(DurationArg(Duration::from_secs(90))));
     }
 }

@@ -1,13 +1,13 @@
 //! Formats the results for the terminal and as a table.
 
-use super::document::{Document, ResultDocument, RowDocument, Side, SlotTime};
-use crate::compare::compared::Says;
+use super::document::{ResultDocument, RowDocument, Side, SlotTime, VersusReport};
+use crate::compare::metric_comparison::RatioKind;
 use crate::compare::stats::Comparison;
 use crate::compare::table::Table;
 use crate::report::terminal::Screen;
 
 /// Rows as a Markdown table with the command that measures each again.
-pub(super) fn markdown(document: &Document) -> String {
+pub(super) fn markdown(document: &VersusReport) -> String {
     let names = document.names();
     // Only where there is something to show in it.
     let unpinned = document.rows.iter().any(|row| !row.unpinned.is_empty());
@@ -109,7 +109,7 @@ pub(super) fn print(row: &RowDocument) {
         } else {
             [&*row.ours.broker, &*theirs.broker]
         };
-        let (table, _) = Table { sides, says: Says::TimesBetter, rows: &rows }.text(screen.width);
+        let (table, _) = Table { sides, says: RatioKind::TimesBetter, rows: &rows }.text(screen.width);
         print!("{}", screen.shown(&table));
     }
     for goal in &row.goals {

@@ -13,7 +13,7 @@ use hdrhistogram::Histogram;
 use hdrhistogram::serialization::Deserializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
 use perf::report::data::{BrokerFacts, Interval, LatencySet, Origin, Setting, Verdict, latency_histogram};
-use perf::report::json::{Check, Document};
+use perf::report::json::{Check, RunReport};
 use perf::report::{self, Run, page, sample, summary};
 use serde_json::Value;
 
@@ -101,7 +101,7 @@ fn figures_on_the_page_equal_report_json() {
 fn report_json_round_trips() {
     let document = &SAMPLE.document;
     let text = serde_json::to_string(document).expect("it serialises");
-    let back: Document = serde_json::from_str(&text).expect("it is read back");
+    let back: RunReport = serde_json::from_str(&text).expect("it is read back");
     assert_eq!(serde_json::to_string(&back).expect("it serialises"), text);
     assert_eq!(back.verdict, Verdict::Valid);
     assert_eq!(back.check, document.check);

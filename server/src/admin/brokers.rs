@@ -7,7 +7,7 @@ use engine::metadata::{Image, Partition};
 
 /// What core 0 knows of the cluster.
 #[derive(Clone, Debug)]
-pub struct Known {
+pub struct ClusterView {
     /// The metadata.
     pub image: Image,
     /// This broker.
@@ -19,7 +19,7 @@ pub struct Known {
 }
 
 /// One broker.
-pub(super) struct Row {
+pub(super) struct BrokerRow {
     /// Its id, and where clients find it.
     pub(super) name: String,
     pub(super) role: &'static str,
@@ -28,9 +28,9 @@ pub(super) struct Row {
     pub(super) replicas: usize,
 }
 
-impl Known {
+impl ClusterView {
     /// Every broker, by id.
-    pub(super) fn rows(&self) -> Vec<Row> {
+    pub(super) fn rows(&self) -> Vec<BrokerRow> {
         let (leads, shares) = (self.image.leads_by_core(), self.image.shares().collect::<BTreeMap<_, _>>());
         let row = |(node, broker): (NodeId, &engine::metadata::Broker)| {
             let role = match self.image.is_live(node) {
@@ -44,7 +44,7 @@ impl Known {
             let own = (node == self.own).then(|| " (this broker)".to_owned());
             let name = [Some(node.0.to_string()), own, at, rack].into_iter().flatten().collect();
             let replicas = shares.get(&node).map_or(0, |share| share.replicas.values().sum());
-            Row { name, role, leads: leads[&node].clone(), replicas }
+            BrokerRow { name, role, leads: leads[&node].clone(), replicas }
         };
         self.image.brokers().map(row).collect()
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use engine::base::ClockReport;
 use serde_json::json;
 
-use super::board::CoreReport;
+use super::state::CoreReport;
 
 /// How long whoever accepts the clock waits for the cores to heed it.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -16,15 +16,15 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// The number of the newest word, and of the last that each core has heeded.
 #[derive(Debug)]
-pub(super) struct ClockDesk {
+pub(super) struct ClockAcceptance {
     said: AtomicU64,
     heeded: Vec<AtomicU64>,
 }
 
-impl ClockDesk {
+impl ClockAcceptance {
     /// A desk for that many cores.
-    pub(super) fn new(cores: usize) -> ClockDesk {
-        ClockDesk { said: AtomicU64::new(0), heeded: (0..cores).map(|_| AtomicU64::new(0)).collect() }
+    pub(super) fn new(cores: usize) -> ClockAcceptance {
+        ClockAcceptance { said: AtomicU64::new(0), heeded: (0..cores).map(|_| AtomicU64::new(0)).collect() }
     }
 
     /// The word that `core` has not heeded yet, if there is one.

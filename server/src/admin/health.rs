@@ -5,7 +5,7 @@
 
 use std::fmt::Write;
 
-use super::board::CoreReport;
+use super::state::CoreReport;
 use crate::runtime::DirectoryStatus;
 
 /// What a look at the cores finds.

@@ -14,7 +14,7 @@ use std::time::Duration;
 use hdrhistogram::serialization::V2DeflateSerializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogWriterBuilder, Tag};
 
-use super::board::CoreReport;
+use super::state::CoreReport;
 use crate::runtime::Stage;
 
 /// The log.

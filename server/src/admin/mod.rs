@@ -13,18 +13,18 @@
 //! core's state. `/`, `/metrics` and `/histograms` first wake the cores to get fresh values. The thread serves one
 //! client at a time, each with a deadline.
 
-mod board;
 mod brokers;
 mod clock;
-mod damage;
+mod core_metrics;
+mod corruption;
+mod group_metrics;
 mod health;
 mod histograms;
-mod home;
 mod http;
-mod lag;
-mod lag_page;
-mod page;
 mod process;
+mod scrape;
+mod state;
+mod status_page;
 mod topics;
 
 use std::io::{Read, Write};
@@ -35,11 +35,11 @@ use std::time::Duration;
 use auth::rustls::{ServerConnection, StreamOwned};
 
 use crate::runtime::clock as clocks;
-use crate::tls::Live;
+use crate::tls::ReloadableTls;
 
-pub use board::Board;
-pub use brokers::Known;
-pub use lag::Answer;
+pub use brokers::ClusterView;
+pub use scrape::ScrapeResponse;
+pub use state::AdminState;
 
 /// How long a client may take.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -48,7 +48,11 @@ const PATIENCE: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// The address cannot be bound, or no thread can be started.
-pub fn listen(addr: SocketAddr, keys: Option<Arc<Live>>, board: Arc<Board>) -> std::io::Result<SocketAddr> {
+pub fn listen(
+    addr: SocketAddr,
+    keys: Option<Arc<ReloadableTls>>,
+    board: Arc<AdminState>,
+) -> std::io::Result<SocketAddr> {
     let listener = TcpListener::bind(addr)?;
     let bound = listener.local_addr()?;
     std::thread::Builder::new().name("admin".to_owned()).spawn(move || {
@@ -60,19 +64,19 @@ pub fn listen(addr: SocketAddr, keys: Option<Arc<Live>>, board: Arc<Board>) -> s
     Ok(bound)
 }
 
-fn metrics(board: &Board) -> String {
+fn metrics(board: &AdminState) -> String {
     let (reports, answers) = board.refresh();
-    let mut page = page::render(&reports);
-    lag_page::render(&mut page, answers.iter().map(|answer| &answer.lag), clocks::now().wall.0);
+    let mut page = core_metrics::render(&reports);
+    group_metrics::render(&mut page, answers.iter().map(|answer| &answer.lag), clocks::now().wall.0);
     topics::render(&mut page, &topics::joined(answers.iter().flat_map(|answer| &answer.logs)));
     process::render(&mut page);
     page
 }
 
-fn home(board: &Board) -> String {
+fn home(board: &AdminState) -> String {
     let (reports, answers) = board.refresh();
     let health = health::of(board.standing(), &reports);
-    home::render(&home::Home {
+    status_page::render(&status_page::StatusPage {
         health: &health,
         cores: &reports,
         cluster: answers.iter().find_map(|answer| answer.cluster.as_ref()),
@@ -87,7 +91,7 @@ type Page = (&'static str, &'static str, String);
 
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-fn serve(mut client: TcpStream, keys: Option<&Live>, board: &Board) -> std::io::Result<()> {
+fn serve(mut client: TcpStream, keys: Option<&ReloadableTls>, board: &AdminState) -> std::io::Result<()> {
     client.set_read_timeout(Some(PATIENCE))?;
     client.set_write_timeout(Some(PATIENCE))?;
     let Some(keys) = keys else { return answer(&mut client, board) };
@@ -98,7 +102,7 @@ fn serve(mut client: TcpStream, keys: Option<&Live>, board: &Board) -> std::io::
     client.flush()
 }
 
-fn answer(client: &mut (impl Read + Write), board: &Board) -> std::io::Result<()> {
+fn answer(client: &mut (impl Read + Write), board: &AdminState) -> std::io::Result<()> {
     let asked = http::read(client, PATIENCE)?;
     let (status, kind, body) = page(&asked, board)?;
     let length = body.len();
@@ -109,7 +113,7 @@ fn answer(client: &mut (impl Read + Write), board: &Board) -> std::io::Result<()
     if asked.method == "HEAD" { Ok(()) } else { client.write_all(body.as_bytes()) }
 }
 
-fn page(asked: &http::HttpRequest, board: &Board) -> std::io::Result<Page> {
+fn page(asked: &http::HttpRequest, board: &AdminState) -> std::io::Result<Page> {
     let fine = |body: String| Ok(("200 OK", TEXT, body));
     match asked.path.as_str() {
         _ if asked.has_foreign_origin => {
@@ -127,7 +131,7 @@ fn page(asked: &http::HttpRequest, board: &Board) -> std::io::Result<Page> {
         "/histograms" => fine(histograms::render(&board.refresh().0)?),
         "/metrics" => fine(metrics(board)),
         "/damage" => fine(board.read().iter().map(|core| &*core.damage).collect()),
-        "/scrub" => fine(damage::scrub_lines(&board.read())),
+        "/scrub" => fine(corruption::scrub_lines(&board.read())),
         "/health" => {
             let health = health::of(board.standing(), &board.read());
             let status = if health.faults.is_empty() { "200 OK" } else { "503 Service Unavailable" };

@@ -5,18 +5,18 @@ use std::fmt::Write;
 
 use engine::shard::LogStats;
 
-use super::page::{escaped, family};
+use super::core_metrics::{escaped, family};
 use engine::node::TopicLogs;
 use engine::node::limits::{PARTITION_SERIES_MAX, TOPIC_SERIES_MAX};
 
 /// One topic over all cores.
 #[derive(Default, Debug)]
-pub(super) struct Topic {
+pub(super) struct TopicStats {
     /// Its partitions, by index.
     pub(super) logs: BTreeMap<i32, LogStats>,
 }
 
-impl Topic {
+impl TopicStats {
     /// The sum of a figure over its partitions.
     pub(super) fn sum(&self, of: fn(&LogStats) -> u64) -> u64 {
         self.logs.values().map(of).sum()
@@ -24,8 +24,8 @@ impl Topic {
 }
 
 /// The topics of all cores, by name.
-pub(super) fn joined<'a>(cores: impl IntoIterator<Item = &'a TopicLogs>) -> BTreeMap<&'a str, Topic> {
-    let mut topics: BTreeMap<&str, Topic> = BTreeMap::new();
+pub(super) fn joined<'a>(cores: impl IntoIterator<Item = &'a TopicLogs>) -> BTreeMap<&'a str, TopicStats> {
+    let mut topics: BTreeMap<&str, TopicStats> = BTreeMap::new();
     for part in cores {
         topics.entry(&part.topic).or_default().logs.extend(part.logs.iter().cloned());
     }
@@ -51,8 +51,8 @@ const PARTITION: [PartitionMetric; 2] = [
 ];
 
 /// The families of topics and partitions.
-pub(super) fn render(out: &mut String, topics: &BTreeMap<&str, Topic>) {
-    let shown: Vec<(String, &Topic)> =
+pub(super) fn render(out: &mut String, topics: &BTreeMap<&str, TopicStats>) {
+    let shown: Vec<(String, &TopicStats)> =
         topics.iter().take(TOPIC_SERIES_MAX).map(|(name, topic)| (escaped(name), topic)).collect();
     for (name, kind, doc, value) in TOPIC {
         family(out, name, kind, doc);

@@ -7,13 +7,13 @@ use std::path::Path;
 use encoding_rs::{Encoding, UTF_8, mem::decode_latin1};
 use java_properties::PropertiesIter;
 
-use super::Refused;
+use super::InvalidConfig;
 
 /// The largest file of settings or secrets, in bytes.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// What stands in a file, in its order.
-pub(super) struct Contents {
+pub(super) struct ConfigFile {
     /// Names and values.
     pub(super) values: Vec<(String, String)>,
     /// Whether the file is one of Kafka's own: it may name what only Kafka knows.
@@ -24,11 +24,11 @@ pub(super) struct Contents {
 ///
 /// # Errors
 /// It cannot be read, or is neither of the two.
-pub(super) fn read(path: &Path) -> Result<Contents, Refused> {
+pub(super) fn read(path: &Path) -> Result<ConfigFile, InvalidConfig> {
     let shown = path.display();
-    let text = read_text(path).map_err(|reason| Refused(format!("the configuration file {reason}")))?;
+    let text = read_text(path).map_err(|reason| InvalidConfig(format!("the configuration file {reason}")))?;
     if let Some(form) = neither(path, &text) {
-        return Err(Refused(format!(
+        return Err(InvalidConfig(format!(
             "the configuration file {shown} is {form}, which is not supported: use a server.properties file, or TOML \
              with Kafka's settings under [kafka]"
         )));
@@ -37,7 +37,7 @@ pub(super) fn read(path: &Path) -> Result<Contents, Refused> {
     let is_kafkas = is_properties(path, &text, table.as_ref().ok());
     let values = if is_kafkas {
         properties(&text).map_err(|e| {
-            Refused(format!("the configuration file {shown} is not a valid properties file: {e}"))
+            InvalidConfig(format!("the configuration file {shown} is not a valid properties file: {e}"))
         })?
     } else {
         let table = table.map_err(|e| {
@@ -46,11 +46,11 @@ pub(super) fn read(path: &Path) -> Result<Contents, Refused> {
             } else {
                 "; the name of a Kafka properties file must end in .properties"
             };
-            Refused(format!("the configuration file {shown} is not TOML: {}{hint}", e.message()))
+            InvalidConfig(format!("the configuration file {shown} is not TOML: {}{hint}", e.message()))
         })?;
         sections(table, path)?
     };
-    Ok(Contents { values, is_kafkas })
+    Ok(ConfigFile { values, is_kafkas })
 }
 
 /// Reads a text file in any supported encoding. An error begins with the path.
@@ -141,11 +141,11 @@ fn properties(text: &str) -> Result<Vec<(String, String)>, java_properties::Prop
     Ok(out)
 }
 
-fn sections(table: toml::Table, path: &Path) -> Result<Vec<(String, String)>, Refused> {
+fn sections(table: toml::Table, path: &Path) -> Result<Vec<(String, String)>, InvalidConfig> {
     let mut out = Vec::new();
     for (section, value) in table {
         let toml::Value::Table(keys) = value else {
-            return Err(Refused(format!(
+            return Err(InvalidConfig(format!(
                 "{section} in {} is outside a section: Kafka's settings belong under [kafka]",
                 path.display()
             )));
@@ -155,7 +155,7 @@ fn sections(table: toml::Table, path: &Path) -> Result<Vec<(String, String)>, Re
     Ok(out)
 }
 
-fn flatten(prefix: &str, table: toml::Table, out: &mut Vec<(String, String)>) -> Result<(), Refused> {
+fn flatten(prefix: &str, table: toml::Table, out: &mut Vec<(String, String)>) -> Result<(), InvalidConfig> {
     for (key, value) in table {
         let name = format!("{prefix}.{key}");
         let scalar = |v: &toml::Value| match v {
@@ -171,12 +171,12 @@ fn flatten(prefix: &str, table: toml::Table, out: &mut Vec<(String, String)>) ->
             toml::Value::Array(items) => {
                 let items: Option<Vec<String>> = items.iter().map(scalar).collect();
                 let items = items.ok_or_else(|| {
-                    Refused(format!("{name} must be a list of strings, numbers or booleans"))
+                    InvalidConfig(format!("{name} must be a list of strings, numbers or booleans"))
                 })?;
                 out.push((name, items.join(",")));
             }
             other => {
-                let text = scalar(&other).ok_or_else(|| Refused(format!("{name} cannot be a date")))?;
+                let text = scalar(&other).ok_or_else(|| InvalidConfig(format!("{name} cannot be a date")))?;
                 out.push((name, text));
             }
         }

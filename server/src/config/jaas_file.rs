@@ -8,7 +8,7 @@ use std::path::Path;
 use auth::config_provider::expand;
 use auth::jaas::LoginModule;
 
-use super::{Refused, file};
+use super::{InvalidConfig, file};
 
 pub(super) const SETTING: &str = "sasl.jaas.config";
 
@@ -22,7 +22,7 @@ pub(super) struct JaasFile {
     pub(super) read_error: Option<String>,
 }
 
-pub(super) fn read(env: &[(String, String)]) -> Result<JaasFile, Refused> {
+pub(super) fn read(env: &[(String, String)]) -> Result<JaasFile, InvalidConfig> {
     let options =
         env.iter().filter(|(name, _)| name == "KAFKA_OPTS").flat_map(|(_, all)| all.split_whitespace());
     let properties: BTreeMap<&str, &str> =
@@ -33,9 +33,11 @@ pub(super) fn read(env: &[(String, String)]) -> Result<JaasFile, Refused> {
     // Java also accepts `==PATH` and a file URL.
     let path = path.trim_start_matches('=').trim_start_matches("file:");
     match file::read_text(Path::new(path)) {
-        Ok(text) => settings(&text, &properties)
-            .map(|settings| JaasFile { settings, read_error: None })
-            .map_err(|reason| Refused(format!("invalid JAAS file {path} (set in KAFKA_OPTS): {reason}"))),
+        Ok(text) => {
+            settings(&text, &properties).map(|settings| JaasFile { settings, read_error: None }).map_err(
+                |reason| InvalidConfig(format!("invalid JAAS file {path} (set in KAFKA_OPTS): {reason}")),
+            )
+        }
         Err(reason) => {
             Ok(JaasFile { read_error: Some(format!("the JAAS file {reason}")), ..JaasFile::default() })
         }

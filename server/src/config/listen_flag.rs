@@ -2,11 +2,11 @@
 
 use engine::config::{BrokerSettings, Layer, Origin, listener_protocol};
 
-use super::Refused;
+use super::InvalidConfig;
 
 /// Refuses a bare address that is less protected than a listener it replaces. An address with a listener name is a deliberate
 /// choice, and only yields a warning. A listener that looks equally protected but loses its own TLS or SASL settings is refused.
-pub(super) fn check(layers: &[Layer], broker: &BrokerSettings) -> Result<Option<String>, Refused> {
+pub(super) fn check(layers: &[Layer], broker: &BrokerSettings) -> Result<Option<String>, InvalidConfig> {
     let mut values =
         layers.iter().rev().filter_map(|layer| Some((layer.origin, layer.values.get("listeners")?)));
     let (Some((Origin::Flag, flag)), Some((_, configured))) = (values.next(), values.next()) else {
@@ -30,13 +30,13 @@ pub(super) fn check(layers: &[Layer], broker: &BrokerSettings) -> Result<Option<
             {
                 let problem = format!("--listen {new} replaces the listener {old} and drops its SASL or TLS");
                 if !new.contains("://") {
-                    return Err(Refused(format!(
+                    return Err(InvalidConfig(format!(
                         "{problem}: write --listen {old}://HOST:PORT to keep it, or --listen PLAINTEXT://HOST:PORT to drop it"
                     )));
                 }
                 warning = Some(problem);
             } else if let Some(setting) = dropped_security_setting(layers, old, listener_name(new)) {
-                return Err(Refused(format!(
+                return Err(InvalidConfig(format!(
                     "--listen {new} replaces the listener {old} and drops {setting}: write --listen {old}://HOST:PORT to keep it, \
                      or set it for the new listener too"
                 )));

@@ -26,16 +26,16 @@ use engine::config::{BrokerSettings, Layer};
 use engine::config::{Origin, broker};
 use store::runtime::RingKind;
 
-use crate::cores::Cores;
+use crate::cores::CpuSelection;
 
 /// A setting that is unknown or cannot be: one sentence.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Refused(pub String);
+pub struct InvalidConfig(pub String);
 
 /// Where settings are read from.
 #[derive(Clone, Default, Debug)]
-pub struct Sources {
+pub struct ConfigSources {
     /// A file, TOML or Kafka's `server.properties`.
     pub file: Option<PathBuf>,
     /// `name=value`, as given to `--set`, in order.
@@ -54,7 +54,7 @@ pub struct Config {
     /// What was asked for and does not happen, in one line.
     pub warning: Option<String>,
     /// CPUs, one executor each.
-    pub cores: Cores,
+    pub cores: CpuSelection,
     /// `server.ring`.
     pub ring: RingKind,
     /// `server.read_only`.
@@ -89,7 +89,7 @@ pub struct Config {
 
 impl Default for Config {
     fn default() -> Config {
-        Config::load(&Sources::default()).expect("the defaults pass their own checks")
+        Config::load(&ConfigSources::default()).expect("the defaults pass their own checks")
     }
 }
 
@@ -110,7 +110,7 @@ impl Config {
     ///
     /// # Errors
     /// The first setting that is unknown or refused.
-    pub fn load(sources: &Sources) -> Result<Config, Refused> {
+    pub fn load(sources: &ConfigSources) -> Result<Config, InvalidConfig> {
         let mut unknown = Vec::new();
         let jaas = jaas_file::read(&sources.env)?;
         let mut layers = vec![Layer { origin: Origin::File, values: jaas.settings }];
@@ -131,22 +131,26 @@ impl Config {
         layers.push(Layer { origin: Origin::Env, values: containers });
         layers.push(Layer { origin: Origin::Env, values: named(of_environment(&sources.env)?) });
         let set = sources.set.iter().map(|item| {
-            let (name, value) = item
-                .split_once('=')
-                .ok_or_else(|| Refused(format!("--set {item:?} has no value: write --set name=value")))?;
+            let (name, value) = item.split_once('=').ok_or_else(|| {
+                InvalidConfig(format!("--set {item:?} has no value: write --set name=value"))
+            })?;
             Ok((name.trim().to_owned(), value.to_owned()))
         });
-        layers.push(Layer { origin: Origin::Set, values: named(set.collect::<Result<Vec<_>, Refused>>()?) });
+        layers.push(Layer {
+            origin: Origin::Set,
+            values: named(set.collect::<Result<Vec<_>, InvalidConfig>>()?),
+        });
         layers.push(Layer { origin: Origin::Flag, values: named(sources.flags.clone()) });
         providers::resolve(&mut layers, &sources.env)?;
         layers.iter_mut().for_each(|layer| at_home(&mut layer.values, &sources.env));
         let host_name = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let broker =
             BrokerSettings::parse_on_host(&layers, &host_name).map_err(|error| match &jaas.read_error {
-                Some(cause) if error.name == jaas_file::SETTING => Refused(format!("{cause}; {error}")),
-                _ => Refused(error.to_string()),
+                Some(cause) if error.name == jaas_file::SETTING => InvalidConfig(format!("{cause}; {error}")),
+                _ => InvalidConfig(error.to_string()),
             })?;
-        let standalone = zookeeper::check(&broker, zookeeper).map_err(|reason| Refused(reason.to_owned()))?;
+        let standalone =
+            zookeeper::check(&broker, zookeeper).map_err(|reason| InvalidConfig(reason.to_owned()))?;
         let downgrade = listen_flag::check(&layers, &broker)?;
         let mut config = Config::resolve(broker, &unknown)?;
         let warnings = [standalone, downgrade, jaas.read_error, config.warning.take()];
@@ -154,7 +158,7 @@ impl Config {
         Ok(config)
     }
 
-    fn resolve(broker: BrokerSettings, unknown: &[String]) -> Result<Config, Refused> {
+    fn resolve(broker: BrokerSettings, unknown: &[String]) -> Result<Config, InvalidConfig> {
         const MIB: u64 = 1024 * 1024;
         let text = |name: &str| broker.given(name).map(|given| given.value).unwrap_or_default();
         let number = |name: &str| text(name).parse::<u64>().expect("checked by its definition");
@@ -166,16 +170,16 @@ impl Config {
         let (journal_bytes, journal_bytes_first) =
             (number("journal.file_bytes"), number("journal.first_file_bytes"));
         if journal_bytes_first > journal_bytes {
-            return Err(Refused(format!(
+            return Err(InvalidConfig(format!(
                 "invalid value \"{journal_bytes_first}\" for journal.first_file_bytes: it must be between {MIB} and \
                  journal.file_bytes ({journal_bytes})"
             )));
         }
         Ok(Config {
             warning: warning(&broker, unknown),
-            cores: Cores::parse(&text("server.cores")).ok_or_else(|| {
+            cores: CpuSelection::parse(&text("server.cores")).ok_or_else(|| {
                 let text = text("server.cores");
-                Refused(format!(
+                InvalidConfig(format!(
                     "invalid value {text:?} for server.cores: use auto, all, or a CPU list such as 0,2-3"
                 ))
             })?,
@@ -299,7 +303,7 @@ fn bitnami_client_auth((variable, value): &(String, String)) -> Option<(String, 
     value.trim().eq_ignore_ascii_case("required").then(|| (name, "required".to_owned()))
 }
 
-fn of_environment(env: &[(String, String)]) -> Result<Vec<(String, String)>, Refused> {
+fn of_environment(env: &[(String, String)]) -> Result<Vec<(String, String)>, InvalidConfig> {
     let mut out = Vec::new();
     for (name, value) in env {
         if let Some(rest) = name.strip_prefix(PREFIX)
@@ -320,7 +324,7 @@ fn is_of_a_service(rest: &str) -> bool {
 
 /// The setting that a variable names. Names of variables have no dots, so an underscore stands for whatever joins the
 /// words of the setting's, and two of them may: `MEMORY__POOL_BYTES` is `memory.pool_bytes`.
-fn from_env(whole: &str, rest: &str) -> Result<String, Refused> {
+fn from_env(whole: &str, rest: &str) -> Result<String, InvalidConfig> {
     let folded = |name: &str| name.to_ascii_lowercase().replace("__", ".").replace('_', ".");
     let named = |name: &str| broker::defs().iter().find(|def| folded(def.name) == folded(name));
     let bare = rest.strip_prefix("KAFKA__").unwrap_or(rest);
@@ -330,7 +334,7 @@ fn from_env(whole: &str, rest: &str) -> Result<String, Refused> {
     if rest.contains("__") || providers::is_declaration(&folded(bare)) {
         return Ok(folded(bare));
     }
-    Err(Refused(format!(
+    Err(InvalidConfig(format!(
         "unknown variable {whole}: RINGLOG_ must be followed by a setting name, as in RINGLOG_NUM_PARTITIONS"
     )))
 }
@@ -362,7 +366,7 @@ mod tests {
         let path = dir.path().join("ringlog.toml");
         std::fs::write(&path, file).unwrap();
         let pair = |(a, b): &(&str, &str)| ((*a).to_owned(), (*b).to_owned());
-        Config::load(&Sources {
+        Config::load(&ConfigSources {
             file: Some(path),
             set: set.iter().map(|s| (*s).to_owned()).collect(),
             env: env.iter().map(pair).collect(),

@@ -9,7 +9,7 @@ use auth::config_provider::{ConfigProvider, ValueLocation, expand};
 use auth::java_regex::JavaRegex;
 use engine::config::Layer;
 
-use super::{Refused, file};
+use super::{InvalidConfig, file};
 
 const PREFIX: &str = "config.providers.";
 
@@ -19,7 +19,7 @@ pub(super) fn is_declaration(name: &str) -> bool {
 }
 
 /// Removes the provider declarations from the layers, which are ordered weakest first, and replaces all placeholders.
-pub(super) fn resolve(layers: &mut [Layer], env: &[(String, String)]) -> Result<(), Refused> {
+pub(super) fn resolve(layers: &mut [Layer], env: &[(String, String)]) -> Result<(), InvalidConfig> {
     let declarations =
         layers.iter_mut().flat_map(|layer| layer.values.extract_if(.., |name, _| is_declaration(name)));
     let providers = Providers { declarations: declarations.collect(), env };
@@ -27,7 +27,7 @@ pub(super) fn resolve(layers: &mut [Layer], env: &[(String, String)]) -> Result<
         *value = expand(value, |placeholder| {
             let Some((alias, reference)) = placeholder.split_once(':') else { return Ok(None) };
             providers.look_up(alias, reference).map(Some).map_err(|reason| {
-                Refused(format!(
+                InvalidConfig(format!(
                     "cannot read the value of {name} from the config provider {alias:?}: {reason}"
                 ))
             })

@@ -16,7 +16,7 @@ use super::socket::{AnySocket, Socket};
 use crate::runtime::{Client, CloseReason, Outbox, OutboxSocket, begin_work, clock, fair, is_writing};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Phase {
+enum ConnectionPhase {
     Open,
     /// Nothing more is read; it closes when its last reply has left.
     Ending(CloseReason),
@@ -24,7 +24,7 @@ enum Phase {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Sent {
+enum SendOutcome {
     All,
     /// The socket takes no more now.
     Blocked,
@@ -49,14 +49,14 @@ pub(super) struct Conn {
     pub(super) key: Cell<usize>,
     pub(super) client: Client,
     pub(super) out: Rc<Outbox>,
-    phase: Cell<Phase>,
+    phase: Cell<ConnectionPhase>,
     closed: Signal,
     blocked: Cell<bool>,
-    pub(super) marks: Marks,
+    pub(super) marks: ConnectionActivity,
 }
 
 /// What the sweep judges.
-pub(super) struct Marks {
+pub(super) struct ConnectionActivity {
     /// Something was received, or sent after a stall.
     pub(super) active_at: Cell<Instant>,
     /// A frame began, or the connection did, and it is not here whole.
@@ -86,10 +86,10 @@ impl Conn {
             key: Cell::new(usize::MAX),
             client,
             out: Rc::new(Outbox::new(net.buffers.clone())),
-            phase: Cell::new(Phase::Open),
+            phase: Cell::new(ConnectionPhase::Open),
             closed: Signal::new(),
             blocked: Cell::new(false),
-            marks: Marks {
+            marks: ConnectionActivity {
                 active_at: Cell::new(now),
                 frame_since: Cell::new(Some(now)),
                 starved: Cell::new(false),
@@ -107,7 +107,7 @@ impl Conn {
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.phase.get() == Phase::Closed
+        self.phase.get() == ConnectionPhase::Closed
     }
 
     /// Whether nothing is being received, worked on or sent.
@@ -123,13 +123,13 @@ impl Conn {
 
     /// Closes once every reserved slot has been answered and sent.
     pub(super) fn end(&self, reason: CloseReason) {
-        if self.phase.get() != Phase::Open {
+        if self.phase.get() != ConnectionPhase::Open {
             return;
         }
         if self.out.is_empty() {
             self.close_now(reason);
         } else {
-            self.phase.set(Phase::Ending(reason));
+            self.phase.set(ConnectionPhase::Ending(reason));
         }
     }
 
@@ -137,7 +137,7 @@ impl Conn {
         if self.is_closed() {
             return;
         }
-        self.phase.set(Phase::Closed);
+        self.phase.set(ConnectionPhase::Closed);
         self.net.counters.closed[reason as usize].add(1);
         // Both directions: the tasks that wait for this socket see its end.
         self.socket.close();
@@ -148,10 +148,10 @@ impl Conn {
     /// Ends it on this core alone: its socket goes on elsewhere.
     pub(super) fn leave(&self) {
         assert!(
-            self.phase.get() == Phase::Open && self.out.is_empty(),
+            self.phase.get() == ConnectionPhase::Open && self.out.is_empty(),
             "a moving connection must be open and idle"
         );
-        self.phase.set(Phase::Closed);
+        self.phase.set(ConnectionPhase::Closed);
         self.net.counters.moves.add(1);
         self.out.abandon();
         self.closed.notify();
@@ -163,12 +163,12 @@ impl Conn {
     }
 
     /// Sends until others on the core must have a turn, behind `at_once` bytes that have just left.
-    fn send_ready(&self, mut at_once: usize) -> Result<Sent, CloseReason> {
+    fn send_ready(&self, mut at_once: usize) -> Result<SendOutcome, CloseReason> {
         let most = sent_at_once_max();
         loop {
             if at_once >= most && !self.out.is_empty() {
                 self.blocked.set(true);
-                return Ok(Sent::Enough);
+                return Ok(SendOutcome::Enough);
             }
             match self.out.gather(most, |parts| self.socket.send(parts)) {
                 None => break,
@@ -179,18 +179,18 @@ impl Conn {
                 Some(Err(e)) if e.kind() == ErrorKind::WouldBlock => {
                     self.blocked.set(true);
                     self.marks.blocked_since.set(Some(clock::now().mono));
-                    return Ok(Sent::Blocked);
+                    return Ok(SendOutcome::Blocked);
                 }
                 Some(Err(e)) if e.kind() == ErrorKind::Interrupted => {}
                 Some(Err(_)) => return Err(CloseReason::Socket),
             }
         }
-        if let Phase::Ending(reason) = self.phase.get()
+        if let ConnectionPhase::Ending(reason) = self.phase.get()
             && self.out.is_empty()
         {
             self.close_now(reason);
         }
-        Ok(Sent::All)
+        Ok(SendOutcome::All)
     }
 
     fn note_sent(&self, n: usize) {
@@ -219,8 +219,8 @@ impl Conn {
                 Err(_) => return self.close_now(CloseReason::Socket),
             };
             match self.send_ready(sent) {
-                Ok(Sent::All) => return,
-                Ok(Sent::Blocked | Sent::Enough) => fair(work).await,
+                Ok(SendOutcome::All) => return,
+                Ok(SendOutcome::Blocked | SendOutcome::Enough) => fair(work).await,
                 Err(reason) => return self.close_now(reason),
             }
         }
@@ -240,9 +240,9 @@ impl OutboxSocket for Conn {
             return;
         }
         match self.send_ready(0) {
-            Ok(Sent::All) => {}
+            Ok(SendOutcome::All) => {}
             Ok(sent) => {
-                self.net.counters.sends_blocked.add(u64::from(sent == Sent::Blocked));
+                self.net.counters.sends_blocked.add(u64::from(sent == SendOutcome::Blocked));
                 spawn(self.write_when_ready()).detach();
             }
             Err(reason) => self.close_now(reason),

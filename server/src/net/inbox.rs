@@ -48,7 +48,7 @@ pub(super) struct Inbox {
     drained: bool,
 }
 
-enum Got {
+enum ReceiveOutcome {
     Bytes(usize),
     NoBuffer,
 }
@@ -198,7 +198,7 @@ impl Inbox {
         loop {
             let got = std::future::poll_fn(|cx| {
                 if !self.make_room(need) {
-                    return Poll::Ready(Ok(Got::NoBuffer));
+                    return Poll::Ready(Ok(ReceiveOutcome::NoBuffer));
                 }
                 if std::mem::take(&mut waited) {
                     // Its sender is not to blame for the time before.
@@ -207,7 +207,7 @@ impl Inbox {
                     conn.marks.active_at.set(now);
                 }
                 let end = self.end;
-                let polled = conn.socket.poll_receive(cx, &mut self.buf[end..]).map_ok(Got::Bytes);
+                let polled = conn.socket.poll_receive(cx, &mut self.buf[end..]).map_ok(ReceiveOutcome::Bytes);
                 if polled.is_pending() {
                     self.park(PARKED_BYTES_MAX);
                 }
@@ -215,11 +215,11 @@ impl Inbox {
             })
             .await;
             match got {
-                Ok(Got::Bytes(n)) => {
+                Ok(ReceiveOutcome::Bytes(n)) => {
                     self.note_received(n);
                     return Ok(n);
                 }
-                Ok(Got::NoBuffer) => {
+                Ok(ReceiveOutcome::NoBuffer) => {
                     waited = true;
                     self.until_room(conn).await;
                     if conn.is_closed() {

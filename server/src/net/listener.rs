@@ -14,12 +14,13 @@ use store::runtime::{Task, sleep, spawn};
 
 use super::Net;
 use super::conn::Conn;
-use super::reader::{End, serve};
-use super::socket::{AnySocket, Door, Listener, RingListener, RingSocket, Socket};
+use super::reader::{ConnectionEnd, serve};
+use super::socket::{AnySocket, BoundSocket, Listener, RingListener, RingSocket, Socket};
 use crate::runtime::{
-    Client, ClientIdentity, CloseReason, CoreRuntime, Moving, Service, Who, begin_work, fair, hint,
+    AuthenticatedClient, Client, ClientIdentity, CloseReason, CoreRuntime, Moving, Service, begin_work,
+    connection_log, fair,
 };
-use crate::tls::Live;
+use crate::tls::ReloadableTls;
 
 /// Connections that the kernel holds for us until we accept them.
 const BACKLOG: i32 = 4096;
@@ -28,12 +29,12 @@ const BACKLOG: i32 = 4096;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Who may come in: counted over all cores, touched only when a connection begins or ends.
-pub struct Admission {
-    counts: Mutex<Counts>,
+pub struct ConnectionLimiter {
+    counts: Mutex<ConnectionCounts>,
 }
 
-struct Counts {
-    limits: Limits,
+struct ConnectionCounts {
+    limits: ConnectionLimits,
     total: usize,
     per_ip: FxHashMap<IpAddr, usize>,
     per_listener: FxHashMap<usize, usize>,
@@ -41,7 +42,7 @@ struct Counts {
 
 /// How many connections there may be at a time.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Limits {
+pub struct ConnectionLimits {
     /// By `max.connections`.
     pub total: usize,
     /// From one address, by `max.connections.per.ip`.
@@ -56,24 +57,28 @@ pub struct Limits {
 
 /// How a listener's connections are encrypted.
 #[derive(Clone, Debug)]
-pub struct Encryption {
+pub struct ListenerTls {
     /// With what.
-    pub keys: Arc<Live>,
+    pub keys: Arc<ReloadableTls>,
     /// Who somebody is by the name in his certificate.
     pub names: MappingRules,
 }
 
-impl Encryption {
+impl ListenerTls {
     /// Who showed this certificate; `None` if no rule knows its name.
-    pub(super) fn who(&self, certificate: &CertificateDer<'_>, address: IpAddr) -> Option<ClientIdentity> {
+    pub(super) fn who(
+        &self,
+        certificate: &CertificateDer<'_>,
+        address: IpAddr,
+    ) -> Option<AuthenticatedClient> {
         let name = self.names.apply(&distinguished_name(certificate).ok()?)?;
-        Some(ClientIdentity { caller: Who::user(&name, address), mechanism: None })
+        Some(AuthenticatedClient { caller: ClientIdentity::user(&name, address), mechanism: None })
     }
 }
 
 /// The limit that a connection met.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-enum Refusal {
+enum LimitExceeded {
     #[error("the broker has reached its max.connections of {0}")]
     Total(usize),
     #[error("the client's address has reached max.connections.per.ip of {0}")]
@@ -89,12 +94,12 @@ enum Refusal {
     Descriptors(usize),
 }
 
-impl Admission {
+impl ConnectionLimiter {
     /// Nobody is in yet.
     #[must_use]
-    pub fn new(limits: Limits) -> Admission {
-        Admission {
-            counts: Mutex::new(Counts {
+    pub fn new(limits: ConnectionLimits) -> ConnectionLimiter {
+        ConnectionLimiter {
+            counts: Mutex::new(ConnectionCounts {
                 limits,
                 total: 0,
                 per_ip: FxHashMap::default(),
@@ -104,30 +109,30 @@ impl Admission {
     }
 
     /// Other limits from now on. Connections above them stay.
-    pub fn limit(&self, limits: Limits) {
+    pub fn limit(&self, limits: ConnectionLimits) {
         self.counts.lock().expect("no holder panics").limits = limits;
     }
 
-    fn enter(&self, ip: IpAddr, listener: usize) -> Result<(), Refusal> {
+    fn enter(&self, ip: IpAddr, listener: usize) -> Result<(), LimitExceeded> {
         let mut counts = self.counts.lock().expect("no holder panics");
         let (limits, total) = (&counts.limits, counts.total);
         let of_ip = counts.per_ip.get(&ip).copied().unwrap_or(0);
         if total >= limits.total {
-            return Err(Refusal::Total(limits.total));
+            return Err(LimitExceeded::Total(limits.total));
         }
         if total >= limits.descriptors {
-            return Err(Refusal::Descriptors(total));
+            return Err(LimitExceeded::Descriptors(total));
         }
         match limits.per_ip_overrides.get(&ip) {
-            Some(&limit) if of_ip >= limit as usize => return Err(Refusal::PerIpOverride(limit)),
-            None if of_ip >= limits.per_ip => return Err(Refusal::PerIp(limits.per_ip)),
+            Some(&limit) if of_ip >= limit as usize => return Err(LimitExceeded::PerIpOverride(limit)),
+            None if of_ip >= limits.per_ip => return Err(LimitExceeded::PerIp(limits.per_ip)),
             _ => {}
         }
         let of_listener = counts.per_listener.get(&listener).copied().unwrap_or(0);
         if let Some(&Some(limit)) = limits.per_listener.get(listener)
             && of_listener >= limit as usize
         {
-            return Err(Refusal::PerListener(limit));
+            return Err(LimitExceeded::PerListener(limit));
         }
         counts.per_listener.insert(listener, of_listener + 1);
         counts.per_ip.insert(ip, of_ip + 1);
@@ -156,9 +161,9 @@ impl Net {
     /// The socket cannot listen.
     pub fn listen<S: Service<CoreRuntime>>(
         self: &Rc<Self>,
-        door: Door,
+        door: BoundSocket,
         listener: usize,
-        encryption: Option<Encryption>,
+        encryption: Option<ListenerTls>,
         service: S,
     ) -> std::io::Result<Task<()>> {
         let socket = RingListener::listen(door, BACKLOG)?;
@@ -171,7 +176,7 @@ impl Net {
         self: &Rc<Self>,
         socket: &RingListener,
         listener: usize,
-        encryption: Option<Rc<Encryption>>,
+        encryption: Option<Rc<ListenerTls>>,
         service: S,
     ) {
         let reserve = RefCell::new(std::fs::File::open("/dev/null").ok());
@@ -187,7 +192,7 @@ impl Net {
                         .any(|code| errno == Some(code));
                     if exhausted {
                         self.counters.accepts_refused.add(1);
-                        hint::out_of_descriptors();
+                        connection_log::out_of_descriptors();
                         // The reserve lets one waiting client be told instead of left hanging.
                         reserve.take();
                         if let Ok(refused) = socket.accept().await {
@@ -210,14 +215,14 @@ impl Net {
         socket: RingSocket,
         peer: SocketAddr,
         listener: usize,
-        encryption: Option<&Rc<Encryption>>,
+        encryption: Option<&Rc<ListenerTls>>,
         service: &S,
     ) {
         // An IPv4 client of a socket for both protocols is the same as of one for IPv4.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         if let Err(limit) = self.admission.enter(peer.ip(), listener) {
             self.counters.accepts_refused.add(1);
-            hint::refused(peer, &limit);
+            connection_log::refused(peer, &limit);
             return;
         }
         let Ok(socket) = AnySocket::accepted(socket, encryption.map(|encryption| &*encryption.keys)) else {
@@ -243,7 +248,7 @@ impl Net {
         self: &Rc<Self>,
         socket: AnySocket,
         client: Client,
-        encryption: Option<Rc<Encryption>>,
+        encryption: Option<Rc<ListenerTls>>,
         received: Vec<u8>,
         service: &S,
     ) {
@@ -254,7 +259,7 @@ impl Net {
         spawn(async move {
             let end = serve(conn.clone(), encryption, received, service).await;
             net.conns.borrow_mut().remove(conn.key.get());
-            if end == End::Closed {
+            if end == ConnectionEnd::Closed {
                 net.admission.leave(conn.client.peer.ip(), conn.client.listener);
             }
             net.gone.notify();

@@ -18,7 +18,7 @@ mod inbox;
 mod listener;
 mod reader;
 pub mod socket;
-mod sweep;
+mod timeouts;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -28,7 +28,7 @@ use std::time::Duration;
 use engine::base::{Instant, Signal};
 use slab::Slab;
 
-pub use listener::{Admission, Encryption, Limits};
+pub use listener::{ConnectionLimiter, ConnectionLimits, ListenerTls};
 
 use crate::runtime::{Buffers, CloseReason, Counters, LeaseBudget, StageClocks, clock};
 use conn::Conn;
@@ -59,7 +59,7 @@ pub struct Net {
     conns: RefCell<Slab<Rc<Conn>>>,
     gone: Signal,
     draining: Cell<bool>,
-    admission: Arc<Admission>,
+    admission: Arc<ConnectionLimiter>,
 }
 
 impl Net {
@@ -71,7 +71,7 @@ impl Net {
         leases: Rc<LeaseBudget>,
         counters: Rc<Counters>,
         clocks: Rc<StageClocks>,
-        admission: Arc<Admission>,
+        admission: Arc<ConnectionLimiter>,
     ) -> Rc<Net> {
         Rc::new(Net {
             settings,

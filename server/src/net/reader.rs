@@ -7,11 +7,11 @@ use engine::base::CoreId;
 
 use super::conn::Conn;
 use super::inbox::Inbox;
-use super::listener::Encryption;
+use super::listener::ListenerTls;
 use super::socket::Socket;
 use crate::runtime::{
     Client, CloseReason, CoreRuntime, FrameOutcome, Moving, OutboxSocket, RECEIVE_BYTES_MIN, Service,
-    begin_work, clock, fair, hint,
+    begin_work, clock, connection_log, fair,
 };
 
 /// The length in front of a frame.
@@ -31,7 +31,7 @@ const START_BYTES: usize = 4096;
 
 /// How a connection ends on this core.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum End {
+pub(super) enum ConnectionEnd {
     /// For good.
     Closed,
     /// It goes on on another.
@@ -41,10 +41,10 @@ pub(super) enum End {
 /// Serves a connection until it ends here. `received` are requests that came with it from another core.
 pub(super) async fn serve<S: Service<CoreRuntime>>(
     conn: Rc<Conn>,
-    encryption: Option<Rc<Encryption>>,
+    encryption: Option<Rc<ListenerTls>>,
     received: Vec<u8>,
     service: S,
-) -> End {
+) -> ConnectionEnd {
     let read = match Box::pin(greet(&conn, encryption.as_deref(), &service)).await {
         Ok(client) => read_frames(&conn, client, received, &service).await,
         Err(reason) => Err(reason),
@@ -54,7 +54,7 @@ pub(super) async fn serve<S: Service<CoreRuntime>>(
         Ok(Some((home, moving))) => {
             conn.leave();
             service.send(home, moving);
-            return End::Moved;
+            return ConnectionEnd::Moved;
         }
         Err(reason) => reason,
     };
@@ -63,19 +63,19 @@ pub(super) async fn serve<S: Service<CoreRuntime>>(
     conn.end(if conn.net.is_draining() { CloseReason::Stopping } else { reason });
     conn.clone().flush();
     conn.until_closed().await;
-    End::Closed
+    ConnectionEnd::Closed
 }
 
 /// Waits until it is its turn, and both ends have agreed on how it is encrypted: the client, and who it is by its certificate.
 async fn greet(
     conn: &Conn,
-    encryption: Option<&Encryption>,
+    encryption: Option<&ListenerTls>,
     service: &impl Service<CoreRuntime>,
 ) -> Result<Client, CloseReason> {
     let client = conn.client.clone();
     if client.migrated_at.is_none() {
         let Some(wait) = service.admit(client.peer) else {
-            hint::refused(
+            connection_log::refused(
                 client.peer,
                 &"the connection rate exceeds connection_creation_rate or max.connection.creation.rate",
             );
@@ -89,7 +89,7 @@ async fn greet(
     let certificate = conn.socket.greet().await.map_err(|error| {
         if error.kind() == std::io::ErrorKind::InvalidData {
             conn.net.counters.tls_handshakes_failed.add(1);
-            hint::no_agreement(client.peer, &error);
+            connection_log::no_agreement(client.peer, &error);
         }
         CloseReason::Login
     })?;
@@ -260,7 +260,7 @@ fn next_frame(
         });
     }
     if len < bytes_min || len > conn.net.settings.request_bytes_max.min(bytes_max) {
-        hint::foreign_protocol(*length, conn.client.peer);
+        connection_log::foreign_protocol(*length, conn.client.peer);
         conn.net.counters.frames_bad.add(1);
         return Err(CloseReason::BadFrame);
     }

@@ -12,7 +12,7 @@ use engine::peer::{PART_BYTES_MAX, PART_HEADER_BYTES};
 use smallvec::SmallVec;
 
 use crate::net::socket::{AnySocket, Socket};
-use crate::runtime::{MovingSocket, hint};
+use crate::runtime::{MovingSocket, connection_log};
 
 const LENGTH_BYTES: usize = 4;
 
@@ -32,19 +32,19 @@ const AHEAD_BYTES: usize = 4096;
 pub struct PeerLink {
     socket: AnySocket,
     peer: SocketAddr,
-    arriving: RefCell<(Arriving, Ahead)>,
+    arriving: RefCell<(PartialFrame, ReadAhead)>,
 }
 
 /// What was received before anybody asked for it.
 #[derive(Debug, Default)]
-struct Ahead {
+struct ReadAhead {
     buffer: Vec<u8>,
     left: Range<usize>,
 }
 
 /// The frame that is being received.
 #[derive(Debug, Default)]
-struct Arriving {
+struct PartialFrame {
     length: [u8; LENGTH_BYTES],
     /// How much of the length is here, and then of the frame.
     length_bytes: usize,
@@ -57,7 +57,7 @@ struct Arriving {
 pub struct MovingLink {
     socket: MovingSocket,
     peer: SocketAddr,
-    arriving: (Arriving, Ahead),
+    arriving: (PartialFrame, ReadAhead),
 }
 
 impl PeerLink {
@@ -69,7 +69,7 @@ impl PeerLink {
     async fn greeted(&self) -> Result<(), LinkError> {
         match &self.socket {
             AnySocket::Tls(socket) if socket.is_new() => socket.greet().await.map_err(|error| {
-                hint::no_agreement(self.peer, &error);
+                connection_log::no_agreement(self.peer, &error);
                 LinkError::Ended
             }),
             _ => Ok(()),
@@ -98,7 +98,7 @@ impl Link for PeerLink {
         self.greeted().await?;
         let bytes: usize = frame.iter().map(|part| part.len()).sum();
         let length = u32::try_from(bytes).expect("a frame has less than 4 GiB").to_be_bytes();
-        let mut torn = Torn { socket: &self.socket, waits: false };
+        let mut torn = SendCancelGuard { socket: &self.socket, waits: false };
         let parts = std::iter::once(length.as_slice()).chain(frame.iter().copied());
         let mut parts: SmallVec<[IoSlice<'_>; 16]> =
             parts.filter(|part| !part.is_empty()).map(IoSlice::new).collect();
@@ -141,7 +141,7 @@ impl Link for PeerLink {
     }
 }
 
-impl Ahead {
+impl ReadAhead {
     /// As [`Socket::poll_receive`].
     fn poll_receive(
         &mut self,
@@ -163,7 +163,7 @@ impl Ahead {
     }
 }
 
-impl Arriving {
+impl PartialFrame {
     /// Where the next bytes go; `None` once the frame is whole.
     fn rest(&mut self, bytes_max: usize) -> Result<Option<&mut [u8]>, LinkError> {
         if self.length_bytes < LENGTH_BYTES {
@@ -192,12 +192,12 @@ impl Arriving {
 }
 
 /// Ends the connection if whoever sends gives up: a part of the frame may have left.
-struct Torn<'a> {
+struct SendCancelGuard<'a> {
     socket: &'a AnySocket,
     waits: bool,
 }
 
-impl Drop for Torn<'_> {
+impl Drop for SendCancelGuard<'_> {
     fn drop(&mut self) {
         if self.waits {
             self.socket.close();

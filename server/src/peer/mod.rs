@@ -8,7 +8,7 @@
 //! `server/tests/it/peers.rs` runs the contract tests in `sim::contract::links`, which the simulated network also passes.
 
 mod link;
-mod names;
+mod resolver;
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,10 +20,10 @@ use engine::io::{Address, LinkError, Network};
 
 pub use link::PeerLink;
 
-use crate::net::socket::{AnySocket, Door, Listener, RingListener, RingSocket, Socket, TlsSocket};
-use crate::runtime::hint;
-use crate::tls::{Live, Session};
-use names::Names;
+use crate::net::socket::{AnySocket, BoundSocket, Listener, RingListener, RingSocket, Socket, TlsSocket};
+use crate::runtime::connection_log;
+use crate::tls::{ReloadableTls, TlsSession};
+use resolver::HostResolver;
 use store::runtime::sleep;
 
 /// Connections that the kernel holds for us until we accept them: those of a large cluster that starts at once.
@@ -36,8 +36,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug)]
 pub struct PeerNetwork {
     listener: Rc<RingListener>,
-    names: Names,
-    keys: Option<Arc<Live>>,
+    names: HostResolver,
+    keys: Option<Arc<ReloadableTls>>,
 }
 
 impl PeerNetwork {
@@ -45,10 +45,10 @@ impl PeerNetwork {
     ///
     /// # Errors
     /// The socket cannot listen.
-    pub fn listen(door: Door, keys: Option<Arc<Live>>) -> io::Result<PeerNetwork> {
+    pub fn listen(door: BoundSocket, keys: Option<Arc<ReloadableTls>>) -> io::Result<PeerNetwork> {
         Ok(PeerNetwork {
             listener: Rc::new(RingListener::listen(door, BACKLOG)?),
-            names: Names::default(),
+            names: HostResolver::default(),
             keys,
         })
     }
@@ -56,7 +56,7 @@ impl PeerNetwork {
     async fn dialled(&self, socket: RingSocket, addr: SocketAddr) -> io::Result<PeerLink> {
         let Some(keys) = &self.keys else { return Ok(PeerLink::new(AnySocket::Plain(socket), addr)) };
         let config = keys.dialling().ok_or_else(|| io::Error::other("no trusted CA is configured"))?;
-        let socket = TlsSocket::new(socket, Session::client(config, &addr.ip().to_string())?);
+        let socket = TlsSocket::new(socket, TlsSession::client(config, &addr.ip().to_string())?);
         socket.greet().await?;
         Ok(PeerLink::new(AnySocket::Tls(socket), addr))
     }
@@ -97,7 +97,7 @@ impl Network for PeerNetwork {
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) {
-                        hint::out_of_descriptors();
+                        connection_log::out_of_descriptors();
                     }
                     sleep(PAUSE).await;
                 }

@@ -21,7 +21,7 @@ impl Runtime for CoreRuntime {
     type Socket = MovingSocket;
     type Loan = Loan;
     type Job = Task<()>;
-    type Work = store::fairness::Work;
+    type Work = store::fairness::WorkSlice;
 
     fn now(&self) -> Now {
         clock::now()
@@ -64,7 +64,7 @@ impl Runtime for CoreRuntime {
     }
 
     async fn aside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        store::aside::run(work).await
+        store::offload::run(work).await
     }
 
     fn random_id(&self) -> Uuid {

@@ -8,19 +8,19 @@
 //! | `connection_log` | Rate-limited log lines that unauthenticated clients can trigger |
 
 pub mod clock;
+pub(crate) mod connection_log;
 mod executor;
-pub(crate) mod hint;
 mod moving;
 
 pub use engine::node::{
-    Client, ClientIdentity, ClientSecurity, CloseReason, Counters, DirectoryStatus, FrameOutcome, Histograms,
-    LastWrite, LeaseBudget, OutboxSocket, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL, ReadMemoryPressure,
-    ReceiveWaiter, Service, Stage, StageClocks,
+    AuthenticatedClient, Client, ClientSecurity, CloseReason, Counters, DirectoryStatus, FrameOutcome,
+    Histograms, LastWrite, LeaseBudget, OutboxSocket, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL,
+    ReadMemoryPressure, ReceiveWaiter, Service, Stage, StageClocks,
 };
-pub use engine::security::Who;
+pub use engine::security::ClientIdentity;
 pub use executor::CoreRuntime;
 pub use moving::MovingSocket;
-pub use store::fairness::{Work, begin as begin_work, is_writing};
+pub use store::fairness::{WorkSlice, begin as begin_work, is_writing};
 
 /// Record bytes of an answer.
 pub type Piece = engine::node::RecordBytes<CoreRuntime>;
@@ -41,6 +41,6 @@ pub type Core = engine::node::Core<CoreRuntime>;
 pub type Handler = engine::node::RequestHandler<CoreRuntime>;
 
 /// The work of one request ends: if the executor's budget is spent, everybody waits for its rings.
-pub async fn fair(work: Work) {
+pub async fn fair(work: WorkSlice) {
     work.end().await;
 }

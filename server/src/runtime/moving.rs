@@ -2,7 +2,7 @@
 
 use std::os::fd::OwnedFd;
 
-use crate::tls::Session;
+use crate::tls::TlsSession;
 
 /// The socket, and what its bytes are encrypted with.
 #[derive(Debug)]
@@ -10,5 +10,5 @@ pub struct MovingSocket {
     /// Open, and served by nobody.
     pub socket: OwnedFd,
     /// `None` for a plain one.
-    pub session: Option<Box<Session>>,
+    pub session: Option<Box<TlsSession>>,
 }

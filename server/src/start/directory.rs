@@ -7,7 +7,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use store::{DirWatch, Look};
+use store::{DirCheck, DirWatch};
 
 use super::error::StartError;
 use crate::runtime::DirectoryStatus;
@@ -17,18 +17,18 @@ const EVERY: Duration = Duration::from_millis(250);
 
 /// The thread. It ends with this.
 #[derive(Debug)]
-pub(super) struct Watchman {
+pub(super) struct DataDirMonitor {
     stop: Option<mpsc::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Watchman {
+impl DataDirMonitor {
     /// Begins to watch the directory of a broker with that many cores, all of which serve.
     pub(super) fn begin(
         data: PathBuf,
         cores: usize,
         standing: Arc<DirectoryStatus>,
-    ) -> Result<Watchman, StartError> {
+    ) -> Result<DataDirMonitor, StartError> {
         let failed =
             |e| StartError::failed(format!("the data directory {} cannot be watched: {e}", data.display()));
         let names: Vec<String> = ["lock", "meta", "cores"]
@@ -50,11 +50,11 @@ impl Watchman {
         };
         let thread =
             std::thread::Builder::new().name("data-directory".to_owned()).spawn(watching).map_err(failed)?;
-        Ok(Watchman { stop: Some(stop), thread: Some(thread) })
+        Ok(DataDirMonitor { stop: Some(stop), thread: Some(thread) })
     }
 }
 
-impl Drop for Watchman {
+impl Drop for DataDirMonitor {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
@@ -64,7 +64,7 @@ impl Drop for Watchman {
 }
 
 /// Takes in what a look found, and says what is new.
-fn learn(standing: &DirectoryStatus, data: &Path, look: Look) {
+fn learn(standing: &DirectoryStatus, data: &Path, look: DirCheck) {
     if let Some((path, loss)) = look.lost {
         let what = format!(
             "{} {loss}. This broker is offline and rejects all writes: restore {} and restart the broker",

@@ -8,36 +8,38 @@ use engine::config::exposure::{Exposure, exposures};
 use engine::config::{BrokerSettings, KeySource, TlsSettings};
 
 use super::error::StartError;
-use crate::config::Refused;
-use crate::net::Encryption;
+use crate::config::InvalidConfig;
+use crate::net::ListenerTls;
 use crate::runtime::{ClientSecurity, clock};
-use crate::tls::{Live, Look, TlsPeers, Unusable, Watch, issuer_keys, on_change, watch};
+use crate::tls::{
+    KeyLoadError, ReloadCheck, ReloadThread, ReloadableTls, TlsPeers, issuer_keys, on_change, watch,
+};
 
 /// The least time between two questions to an issuer's server: strangers can bring tokens of unknown keys.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
 
 /// What new connections are encrypted with.
-pub(super) struct Keys {
+pub(super) struct PortTlsConfigs {
     /// For each listener, in their order.
-    pub(super) listeners: Vec<Option<Encryption>>,
-    pub(super) interbroker: Option<Arc<Live>>,
-    pub(super) admin: Option<Arc<Live>>,
+    pub(super) listeners: Vec<Option<ListenerTls>>,
+    pub(super) interbroker: Option<Arc<ReloadableTls>>,
+    pub(super) admin: Option<Arc<ReloadableTls>>,
 }
 
 /// Reads them. From then on new connections use what the files say.
 pub(super) fn load(
     settings: &BrokerSettings,
     clients: &Arc<ClientSecurity>,
-) -> Result<(Keys, Option<Watch>), StartError> {
+) -> Result<(PortTlsConfigs, Option<ReloadThread>), StartError> {
     let (security, mut listeners, mut looks) = (&settings.security, Vec::new(), Vec::new());
-    let refused = |port: &str, error: Unusable| Refused(format!("listener {port}: {error}"));
+    let refused = |port: &str, error: KeyLoadError| InvalidConfig(format!("listener {port}: {error}"));
     for (index, (listener, own)) in settings.listeners.iter().zip(&security.listeners).enumerate() {
         if let Some(tokens) = &own.tokens {
             looks.push(follow_issuer(&tokens.keys, index, clients).map_err(|e| refused(&listener.name, e))?);
         }
         let keys =
             live(own.tls.as_ref(), TlsPeers::Clients, &mut looks).map_err(|e| refused(&listener.name, e))?;
-        listeners.push(keys.map(|keys| Encryption { keys, names: own.names.clone() }));
+        listeners.push(keys.map(|keys| ListenerTls { keys, names: own.names.clone() }));
     }
     let interbroker = live(security.interbroker.as_ref(), TlsPeers::Brokers, &mut looks)
         .map_err(|e| refused("interbroker", e))?;
@@ -48,15 +50,15 @@ pub(super) fn load(
     }
     let watch = watch(looks)
         .map_err(|e| StartError::failed(format!("failed to start the key reload thread: {e}")))?;
-    Ok((Keys { listeners, interbroker, admin }, watch))
+    Ok((PortTlsConfigs { listeners, interbroker, admin }, watch))
 }
 
 fn live(
     settings: Option<&TlsSettings>,
     peers: TlsPeers,
-    looks: &mut Vec<Look>,
-) -> Result<Option<Arc<Live>>, Unusable> {
-    let keys = settings.map(|settings| Live::load(settings, peers)).transpose()?.map(Arc::new);
+    looks: &mut Vec<ReloadCheck>,
+) -> Result<Option<Arc<ReloadableTls>>, KeyLoadError> {
+    let keys = settings.map(|settings| ReloadableTls::load(settings, peers)).transpose()?.map(Arc::new);
     looks.extend(keys.clone().map(|keys| on_change(keys.sources(), move || keys.renew())));
     Ok(keys)
 }
@@ -66,12 +68,12 @@ fn follow_issuer(
     source: &KeySource,
     listener: usize,
     clients: &Arc<ClientSecurity>,
-) -> Result<Look, Unusable> {
+) -> Result<ReloadCheck, KeyLoadError> {
     let (from, trusting, clients) = (source.clone(), clients.clone(), clients.clone());
     let (KeySource::File(name) | KeySource::Url { url: name, .. }) = source.clone();
     let keys = issuer_keys(source)?;
     if keys.is_empty() {
-        return Err(Unusable::Text(name, "the JWKS has no usable signing key".to_owned()));
+        return Err(KeyLoadError::Text(name, "the JWKS has no usable signing key".to_owned()));
     }
     clients.set_token_keys(listener, keys);
     let renew = move || {
@@ -91,7 +93,7 @@ fn follow_issuer(
         let (age, missed_now) =
             (clock::monotonic().since(fetched), clients.unknown_key_count.load(Ordering::Relaxed));
         if age >= refresh || (age >= FETCH_PAUSE && (has_failed || missed_now != missed)) {
-            let tell = |error: &Unusable| tracing::error!(%error, "JWKS refresh failed; the previous keys stay in use");
+            let tell = |error: &KeyLoadError| tracing::error!(%error, "JWKS refresh failed; the previous keys stay in use");
             has_failed = renew().inspect_err(tell).is_err();
             (fetched, missed) = (clock::monotonic(), missed_now);
         }

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 
 use store::data_dir::DataDirError;
 
-use crate::config::Refused;
+use crate::config::InvalidConfig;
 
 /// Why a broker does not start (or did not stop cleanly): one sentence, with the fix where there is one.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A setting is unknown or cannot be.
     #[error(transparent)]
-    Config(#[from] Refused),
+    Config(#[from] InvalidConfig),
     /// Something that must hold does not.
     #[error("{0}")]
     Precondition(String),

@@ -92,7 +92,7 @@ fn limit_files(mounts: &str, groups: &str) -> Vec<PathBuf> {
 
 /// What a limit leaves of sizes that are bounds.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Sizes {
+pub(super) struct MemoryBudget {
     /// Memory for the keys of a compaction at most, all cores together, bytes.
     pub(super) dedupe_bytes_max: u64,
     /// The largest request, bytes.
@@ -114,7 +114,7 @@ pub(super) struct Sizes {
 ///
 /// # Errors
 /// If a pool was chosen that leaves no memory for anything else.
-pub(super) fn fit(config: &mut Config, cores: usize, limit: u64) -> Result<Sizes, StartError> {
+pub(super) fn fit(config: &mut Config, cores: usize, limit: u64) -> Result<MemoryBudget, StartError> {
     let (pool_bytes, shown) = (config.pool_bytes as u64, limit / MIB);
     if pool_bytes > limit / 2 {
         return Err(StartError::precondition(format!(
@@ -149,7 +149,7 @@ pub(super) fn fit(config: &mut Config, cores: usize, limit: u64) -> Result<Sizes
     let copies = (limit / 16 / cores as u64).min(COPY_BYTES_MAX).min(small) as usize;
     let request_bytes_max = wanted.min(request);
     let requests_bytes_max = request.min(REQUESTS_AT_ONCE * request_bytes_max);
-    Ok(Sizes {
+    Ok(MemoryBudget {
         dedupe_bytes_max: dedupe,
         request_bytes_max,
         requests_bytes_max,

@@ -23,13 +23,13 @@
 
 mod descriptors;
 mod directory;
-mod doors;
 mod encryption;
 mod error;
 mod first_users;
 mod mailboxes;
 mod memory;
 mod node_file;
+mod ports;
 mod recover;
 mod serve;
 mod stage;
@@ -50,19 +50,19 @@ pub use error::StartError;
 pub use first_users::leave_first_users;
 pub use recover::PendingRecovery;
 
-use crate::admin::{self, Board};
+use crate::admin::{self, AdminState};
 use crate::config::Config;
-use crate::net::Admission;
+use crate::net::ConnectionLimiter;
 use crate::runtime::{ClientSecurity, DirectoryStatus, LastWrite, ReadMemoryPressure, clock};
-use crate::tls::Watch;
-use descriptors::Descriptors;
-use directory::Watchman;
-use doors::{CoreDoors, Doors};
+use crate::tls::ReloadThread;
+use descriptors::DescriptorBudget;
+use directory::DataDirMonitor;
 use engine::node::{CoreSizes, PeerSetup, Setup};
 use engine::peer::Secret;
 use mailboxes::Mailboxes;
-use serve::{CoreParts, ForOthers, Shared};
-use stage::{Stage, Stages};
+use ports::{BoundPorts, CoreSockets};
+use serve::{BootHandoff, BrokerContext, CoreParts};
+use stage::{Lifecycle, LifecycleStage};
 use store::runtime::{Cpu, Executor, ExecutorSettings, RingKind};
 
 /// How long a broker that did not get up waits for its cores to end.
@@ -70,8 +70,8 @@ const GIVE_UP: Duration = Duration::from_secs(30);
 
 /// A broker that serves.
 #[derive(Debug)]
-pub struct Running {
-    stages: Arc<Stages>,
+pub struct RunningBroker {
+    stages: Arc<Lifecycle>,
     cores: Vec<Executor<Result<(), String>>>,
     advertised: Vec<Listener>,
     bound: Vec<SocketAddr>,
@@ -82,12 +82,12 @@ pub struct Running {
     /// A read-only run does not report an earlier crash to the cluster, so the next start has to.
     stays_unclean: bool,
     standing: Arc<DirectoryStatus>,
-    _watchman: Watchman,
-    _watch: Option<Watch>,
+    _watchman: DataDirMonitor,
+    _watch: Option<ReloadThread>,
     _lock: DataDir,
 }
 
-impl Running {
+impl RunningBroker {
     /// `host:port` of the first listener, as clients are told.
     #[must_use]
     pub fn brokers(&self) -> String {
@@ -119,9 +119,9 @@ impl Running {
     /// What a core could not finish. Acknowledged records are safe in the journals all the same.
     pub fn stop(self) -> Result<(), StartError> {
         let cores = self.cores.len();
-        self.stages.set(Stage::Leave);
+        self.stages.set(LifecycleStage::Leave);
         self.stages.until_drained(cores, self.stop + GIVE_UP);
-        self.stages.set(Stage::Close);
+        self.stages.set(LifecycleStage::Close);
         let mut result = Ok(());
         for core in self.cores {
             let ended = core.join().unwrap_or_else(|_| Err("a core panicked".to_owned()));
@@ -143,12 +143,12 @@ impl Running {
 ///
 /// # Errors
 /// [`StartError`], each one sentence with its fix.
-pub fn start(config: Config) -> Result<Running, StartError> {
+pub fn start(config: Config) -> Result<RunningBroker, StartError> {
     start_unless(config, &AtomicBool::new(false))
 }
 
 /// As [`start`], until `stop` is set: one that waits for the other brokers of its cluster may do so for long.
-fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartError> {
+fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, StartError> {
     let _first_reading = clock::now();
     config.warning.iter().for_each(|warning| tracing::warn!("{warning}"));
     let data = PathBuf::from(&config.broker.data_dir);
@@ -184,8 +184,8 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
     if !sizes.keeps_freed {
         store::heap::give_back_at_once();
     }
-    let descriptors = Descriptors::of_process(cores)?;
-    let Doors { bound, advertised, direct, peers, per_core } = doors::open(&config, cores as u16)?;
+    let descriptors = DescriptorBudget::of_process(cores)?;
+    let BoundPorts { bound, advertised, direct, peers, per_core } = ports::open(&config, cores as u16)?;
     let origin = node_file::open(&data, config.broker.node_id)?;
     if peers.is_some() {
         node_file::keep_copy(&data)?;
@@ -198,10 +198,10 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
         if config.read_only { Default::default() } else { first_users::read(&data).map_err(of_users)? };
     let (keys, watch) = encryption::load(&config.broker, &clients)?;
 
-    let admission = Admission::new(serve::connection_limits(&config.broker, descriptors));
-    let stages = Arc::new(Stages::default());
+    let admission = ConnectionLimiter::new(serve::connection_limits(&config.broker, descriptors));
+    let stages = Arc::new(Lifecycle::default());
     let standing = Arc::new(DirectoryStatus::default());
-    let board = Arc::new(Board::new(cores, standing.clone()));
+    let board = Arc::new(AdminState::new(cores, standing.clone()));
     let setup = Setup {
         cluster: origin.cluster,
         directory: origin.directory,
@@ -230,7 +230,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
         last_write: LastWrite::default(),
         tight_cores: ReadMemoryPressure::default(),
     };
-    let shared = Arc::new(Shared {
+    let shared = Arc::new(BrokerContext {
         peers: peers.and_then(|bound| peer_setup(&config.broker, bound, &advertised[0].host)),
         setup: Arc::new(setup),
         config,
@@ -247,7 +247,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
     if !shared.first_users.is_empty() {
         first_users::remove(&data).map_err(of_users)?;
     }
-    let watchman = Watchman::begin(data.clone(), cores.len(), standing.clone())?;
+    let watchman = DataDirMonitor::begin(data.clone(), cores.len(), standing.clone())?;
     let listen = |addr| {
         admin::listen(addr, shared.keys.admin.clone(), board)
             .map_err(|e| StartError::port("admin.listen", addr, &e))
@@ -255,7 +255,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<Running, StartE
     let admin = shared.config.admin.map(listen).transpose()?;
     let stop = shared.config.stop;
     let _watchman = watchman;
-    Ok(Running {
+    Ok(RunningBroker {
         stages,
         cores,
         advertised,
@@ -326,13 +326,13 @@ fn make_room(data: &Path, config: &Config) -> Result<(), StartError> {
 /// Starts core 0, which reads the metadata, and then the others. Each recovers its journal; once all have, they serve,
 /// and this returns.
 fn start_cores(
-    shared: &Arc<Shared>,
+    shared: &Arc<BrokerContext>,
     cpus: &[Cpu],
-    doors: Vec<CoreDoors>,
+    doors: Vec<CoreSockets>,
     stop: &AtomicBool,
 ) -> Result<Vec<Executor<Result<(), String>>>, StartError> {
     let (report, reports) = mpsc::channel::<Result<(), StartError>>();
-    let (boot, booted) = mpsc::channel::<ForOthers>();
+    let (boot, booted) = mpsc::channel::<BootHandoff>();
     let mut parts = Mailboxes::join(shared.setup.cores).into_iter().zip(doors).enumerate().map(
         |(id, (mailboxes, doors))| CoreParts {
             id: CoreId(id as u16),
@@ -358,11 +358,11 @@ fn start_cores(
                 .try_for_each(|_| next(&reports, stop).unwrap_or_else(|| Err(StartError::silent())))
         };
         every_core()?;
-        shared.stages.set(Stage::Serve);
+        shared.stages.set(LifecycleStage::Serve);
         every_core()
     })();
     if let Err(error) = result {
-        shared.stages.set(Stage::Abort);
+        shared.stages.set(LifecycleStage::Abort);
         for core in cores {
             let _ = core.join();
         }
@@ -403,7 +403,7 @@ fn next<T>(from: &mpsc::Receiver<T>, stop: &AtomicBool) -> Option<T> {
 }
 
 fn launch<G, F>(
-    shared: &Shared,
+    shared: &BrokerContext,
     id: usize,
     cpu: Cpu,
     main: G,

@@ -22,7 +22,7 @@ use super::error::StartError;
 
 /// What the data directory says of itself.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Origin {
+pub(super) struct DataDirIdentity {
     pub(super) cluster: Uuid,
     /// The data directory's own id.
     pub(super) directory: Uuid,
@@ -44,7 +44,7 @@ struct NodeFile {
 }
 
 /// Reads the file, or writes it at the first start; takes the mark of a clean stop away.
-pub(super) fn open(data: &Path, node: NodeId) -> Result<Origin, StartError> {
+pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartError> {
     let path = data.join(NODE_FILE);
     let shown = path.display();
     let failed = |e: io::Error| StartError::precondition(format!("{shown} cannot be used: {e}"));
@@ -93,7 +93,7 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<Origin, StartError> {
     if clean {
         sync_dir(data).map_err(failed)?;
     }
-    Ok(Origin { cluster: file.cluster_id, directory: file.directory_id, unclean: !clean && !first })
+    Ok(DataDirIdentity { cluster: file.cluster_id, directory: file.directory_id, unclean: !clean && !first })
 }
 
 /// Refuses a directory without the file that holds something all the same: a new cluster id on old data, or

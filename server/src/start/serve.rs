@@ -20,14 +20,14 @@ use futures_util::future::{Either, select};
 use store::runtime::{Task, sleep, spawn};
 use store::{DiskSettings, RingDisk};
 
-use super::descriptors::Descriptors;
-use super::doors::CoreDoors;
+use super::descriptors::DescriptorBudget;
 use super::error::StartError;
 use super::mailboxes::Mailboxes;
-use super::stage::{Stage, Stages};
-use crate::admin::{Answer, Board, Known};
+use super::ports::CoreSockets;
+use super::stage::{Lifecycle, LifecycleStage};
+use crate::admin::{AdminState, ClusterView, ScrapeResponse};
 use crate::config::Config;
-use crate::net::{Admission, Limits, Net, NetSettings};
+use crate::net::{ConnectionLimiter, ConnectionLimits, Net, NetSettings};
 use crate::peer::PeerNetwork;
 use crate::runtime::{Core, CoreRuntime, Handler, clock};
 
@@ -41,20 +41,20 @@ const SCRAPE_PAUSE: Duration = Duration::from_millis(50);
 const DISK_WAIT: Duration = Duration::from_secs(2);
 
 /// The startup arguments that all cores share.
-pub(super) struct Shared {
+pub(super) struct BrokerContext {
     pub(super) setup: Arc<Setup>,
     pub(super) config: Config,
     /// The maximum request size in bytes.
     pub(super) request_bytes_max: usize,
     pub(super) data: PathBuf,
-    pub(super) admission: Arc<Admission>,
-    pub(super) keys: super::encryption::Keys,
+    pub(super) admission: Arc<ConnectionLimiter>,
+    pub(super) keys: super::encryption::PortTlsConfigs,
     /// The initial users from `ringlog cluster init`.
     pub(super) first_users: engine::metadata::Credentials,
     /// The file descriptor budget for connections and files.
-    pub(super) descriptors: Descriptors,
-    pub(super) stages: Arc<Stages>,
-    pub(super) board: Arc<Board>,
+    pub(super) descriptors: DescriptorBudget,
+    pub(super) stages: Arc<Lifecycle>,
+    pub(super) board: Arc<AdminState>,
     /// The inter-broker settings, unless the broker runs standalone.
     pub(super) peers: Option<PeerSetup>,
 }
@@ -63,21 +63,21 @@ pub(super) struct Shared {
 pub(super) struct CoreParts {
     pub(super) id: CoreId,
     pub(super) mailboxes: Mailboxes,
-    pub(super) doors: CoreDoors,
-    pub(super) shared: Arc<Shared>,
+    pub(super) doors: CoreSockets,
+    pub(super) shared: Arc<BrokerContext>,
     /// Reports success after recovery and again when the core serves clients, or the startup error.
     pub(super) report: mpsc::Sender<Result<(), StartError>>,
 }
 
 /// The boot results that core 0 passes to the other cores.
-pub(super) struct ForOthers {
+pub(super) struct BootHandoff {
     pub(super) seeds: Vec<CoreSeed>,
     /// This broker's registration, unless it runs standalone.
     pub(super) registration: Option<BrokerRegistration>,
 }
 
 /// Runs core 0, which boots the broker and passes the results to the other cores before it serves clients.
-pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<ForOthers>) -> Result<(), String> {
+pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<BootHandoff>) -> Result<(), String> {
     let report = parts.report.clone();
     let result = async {
         let shared = parts.shared.clone();
@@ -90,12 +90,12 @@ pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<ForOthers>)
             .transpose();
         let network = network.map_err(|e| cannot_listen(parts.id, e))?;
         let (cluster, stopped) =
-            (network.as_ref().zip(shared.peers.as_ref()), shared.stages.reached(Stage::Leave));
+            (network.as_ref().zip(shared.peers.as_ref()), shared.stages.reached(LifecycleStage::Leave));
         let booted = boot_broker(&CoreRuntime, &disk, &shared.setup, cluster, stopped).await;
         let Booted { mut seeds, registration, member, deleted } =
             booted.map_err(|error| startup_error(&shared, error))?;
         let seed = seeds.remove(0);
-        let _ = others.send(ForOthers { seeds, registration: registration.clone() });
+        let _ = others.send(BootHandoff { seeds, registration: registration.clone() });
         start_core(parts, disk, CoreStart { seed, registration, member: Some(member), deleted, network })
             .await
     };
@@ -122,7 +122,7 @@ pub(super) async fn further(
 }
 
 async fn report_and_serve(
-    started: Result<Serving, StartError>,
+    started: Result<RunningCore, StartError>,
     report: &mpsc::Sender<Result<(), StartError>>,
 ) -> Result<(), String> {
     match started {
@@ -138,7 +138,7 @@ async fn report_and_serve(
     }
 }
 
-fn startup_error(shared: &Shared, error: StartupError) -> StartError {
+fn startup_error(shared: &BrokerContext, error: StartupError) -> StartError {
     match error {
         StartupError::Cluster(error) => StartError::precondition(error.to_string()),
         StartupError::Boot(BootError::Recovery(refused)) => recovery_error(shared, refused),
@@ -150,7 +150,7 @@ fn cannot_listen(core: CoreId, error: std::io::Error) -> StartError {
     StartError::failed(format!("core {} cannot listen: {error}", core.0))
 }
 
-async fn open_disk(shared: &Shared) -> Result<RingDisk, StartError> {
+async fn open_disk(shared: &BrokerContext) -> Result<RingDisk, StartError> {
     let settings = DiskSettings {
         files_max: shared.descriptors.files_per_core,
         beside_bytes_max: shared.setup.sizes.requests_bytes_max,
@@ -162,7 +162,7 @@ async fn open_disk(shared: &Shared) -> Result<RingDisk, StartError> {
 }
 
 /// Converts a recovery failure to an error for the operator.
-fn recovery_error(shared: &Shared, error: RecoveryError) -> StartError {
+fn recovery_error(shared: &BrokerContext, error: RecoveryError) -> StartError {
     match error {
         RecoveryError::Disk(e) => disk_full_error(shared, &e)
             .unwrap_or_else(|| StartError::failed(format!("journal recovery failed: {e}"))),
@@ -171,7 +171,7 @@ fn recovery_error(shared: &Shared, error: RecoveryError) -> StartError {
 }
 
 /// Returns an error with recovery instructions if the disk is full.
-fn disk_full_error(shared: &Shared, error: &DiskError) -> Option<StartError> {
+fn disk_full_error(shared: &BrokerContext, error: &DiskError) -> Option<StartError> {
     let journals = shared.setup.sizes.journal_bytes * shared.setup.sizes.journal_files as u64;
     (error.fault == DiskFault::NoSpace).then(|| {
         StartError::failed(format!(
@@ -184,10 +184,10 @@ fn disk_full_error(shared: &Shared, error: &DiskError) -> Option<StartError> {
 }
 
 /// A core that is serving clients.
-struct Serving {
+struct RunningCore {
     core: Rc<Core>,
     net: Rc<Net>,
-    shared: Arc<Shared>,
+    shared: Arc<BrokerContext>,
     doors: Vec<Task<()>>,
     /// The engine's background tasks.
     engine_tasks: Vec<Task<()>>,
@@ -205,7 +205,7 @@ struct CoreStart {
     network: Option<PeerNetwork>,
 }
 
-async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Result<Serving, StartError> {
+async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Result<RunningCore, StartError> {
     let shared = parts.shared;
     let CoreStart { seed, registration, member, deleted, network } = start;
     let (admission, descriptors) = (shared.admission.clone(), shared.descriptors);
@@ -221,7 +221,7 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
         error => StartError::failed(error.to_string()),
     })?;
     let _ = parts.report.send(Ok(()));
-    if shared.stages.reached(Stage::Serve).await != Stage::Serve {
+    if shared.stages.reached(LifecycleStage::Serve).await != LifecycleStage::Serve {
         return Err(StartError::failed("recovery failed on another core"));
     }
     let net = Net::new(
@@ -246,7 +246,7 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
         peers,
         registration,
     });
-    let (cores, stopped) = (std::slice::from_ref(&core), shared.stages.reached(Stage::Leave));
+    let (cores, stopped) = (std::slice::from_ref(&core), shared.stages.reached(LifecycleStage::Leave));
     let started = start_cores(cores, &shared.setup, cluster, deleted, &shared.first_users, stopped).await;
     let engine_tasks = started.map_err(|error| startup_error(&shared, error))?.remove(0);
     let mut server_tasks = vec![spawn(net.clone().run_sweep())];
@@ -259,12 +259,15 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
         let task = net.listen(door, listener, encryption, handler).map_err(|e| cannot_listen(core.id, e))?;
         doors.push(task);
     }
-    Ok(Serving { core, net, shared, doors, engine_tasks, server_tasks })
+    Ok(RunningCore { core, net, shared, doors, engine_tasks, server_tasks })
 }
 
 /// The connection limits that follow from the settings and the file descriptor budget.
-pub(super) fn connection_limits(settings: &BrokerSettings, descriptors: Descriptors) -> Limits {
-    Limits {
+pub(super) fn connection_limits(
+    settings: &BrokerSettings,
+    descriptors: DescriptorBudget,
+) -> ConnectionLimits {
+    ConnectionLimits {
         total: settings.connections_max as usize,
         per_ip: settings.connections_per_ip_max as usize,
         per_ip_overrides: settings.connections_per_ip_overrides.clone(),
@@ -277,7 +280,7 @@ pub(super) fn connection_limits(settings: &BrokerSettings, descriptors: Descript
     }
 }
 
-async fn publish(core: Rc<Core>, net: Rc<Net>, board: Arc<Board>) {
+async fn publish(core: Rc<Core>, net: Rc<Net>, board: Arc<AdminState>) {
     let mut times = LagTimestampCache::default();
     let (mut question, mut answered) = (None, 0);
     loop {
@@ -291,9 +294,13 @@ async fn publish(core: Rc<Core>, net: Rc<Net>, board: Arc<Board>) {
         }
         if let Some(question) = question {
             let (image, own) = (core.catalog().image().clone(), core.node.id);
-            let cluster =
-                core.metadata.quorum_members().map(|(leader, voters)| Known { image, own, leader, voters });
-            let answer = Answer {
+            let cluster = core.metadata.quorum_members().map(|(leader, voters)| ClusterView {
+                image,
+                own,
+                leader,
+                voters,
+            });
+            let answer = ScrapeResponse {
                 lag: core.groups.group_lag(&mut times).await,
                 logs: core.topic_logs().await,
                 cluster,
@@ -310,16 +317,16 @@ async fn publish(core: Rc<Core>, net: Rc<Net>, board: Arc<Board>) {
     }
 }
 
-impl Serving {
+impl RunningCore {
     async fn until_stopped(self) -> Result<(), String> {
-        let Serving { core, net, shared, doors, engine_tasks, server_tasks } = self;
+        let RunningCore { core, net, shared, doors, engine_tasks, server_tasks } = self;
         let stages = &shared.stages;
-        stages.reached(Stage::Leave).await;
+        stages.reached(LifecycleStage::Leave).await;
         if core.id == CoreId(0) {
             core.controlled_shutdown().await;
-            stages.set(Stage::Drain);
+            stages.set(LifecycleStage::Drain);
         }
-        stages.reached(Stage::Drain).await;
+        stages.reached(LifecycleStage::Drain).await;
         for door in doors {
             door.cancel().await;
         }
@@ -327,7 +334,7 @@ impl Serving {
         core.stop_waiting();
         net.drained(clock::now().mono.after(shared.config.stop)).await;
         stages.drained();
-        stages.reached(Stage::Close).await;
+        stages.reached(LifecycleStage::Close).await;
         let closed = core.shut_down(engine_tasks).await;
         for task in server_tasks {
             task.cancel().await;
@@ -341,7 +348,7 @@ impl Serving {
     }
 }
 
-fn net_settings(shared: &Shared) -> NetSettings {
+fn net_settings(shared: &BrokerContext) -> NetSettings {
     let config = &shared.config;
     NetSettings {
         request_bytes_max: shared.request_bytes_max,

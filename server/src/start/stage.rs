@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// What the cores are to do. It only goes forward.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub(super) enum Stage {
+pub(super) enum LifecycleStage {
     /// Recover. Nobody is served while a core may still find that it cannot.
     #[default]
     Recover,
@@ -27,21 +27,21 @@ pub(super) enum Stage {
 
 /// The stage and who waits for the next.
 #[derive(Default, Debug)]
-pub(super) struct Stages {
+pub(super) struct Lifecycle {
     state: Mutex<State>,
     changed: Condvar,
 }
 
 #[derive(Default, Debug)]
 struct State {
-    stage: Stage,
+    stage: LifecycleStage,
     drained: usize,
     wakers: Vec<Waker>,
 }
 
-impl Stages {
+impl Lifecycle {
     /// Goes on to a stage.
-    pub(super) fn set(&self, stage: Stage) {
+    pub(super) fn set(&self, stage: LifecycleStage) {
         let mut state = self.state.lock().expect("no holder panics");
         state.stage = state.stage.max(stage);
         let wakers = std::mem::take(&mut state.wakers);
@@ -50,7 +50,7 @@ impl Stages {
     }
 
     /// Ends when the stage is `wanted` or later; gives that stage.
-    pub(super) fn reached(&self, wanted: Stage) -> impl Future<Output = Stage> + '_ {
+    pub(super) fn reached(&self, wanted: LifecycleStage) -> impl Future<Output = LifecycleStage> + '_ {
         std::future::poll_fn(move |cx| {
             let mut state = self.state.lock().expect("no holder panics");
             if state.stage >= wanted {

@@ -8,13 +8,13 @@ use auth::keys::{FILE_BYTES_MAX, Identity, KeyError, certificates, identities, r
 use auth::own_certificate::CertificateDefect;
 use auth::rustls::pki_types::CertificateDer;
 use auth::rustls::{ClientConfig, ServerConfig};
-use auth::tls::{ClientAuth, ClientSide, ServerSide, TlsError};
-use engine::config::{Hidden, Store, TlsSettings};
+use auth::tls::{ClientAuth, ClientTlsOptions, ServerTlsOptions, TlsError};
+use engine::config::{RedactedString, StoreSource, TlsSettings};
 
 /// A file, or what is in it, that is of no use.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
-pub enum Unusable {
+pub enum KeyLoadError {
     #[error("{0}: {1}")]
     Unread(String, io::Error),
     #[error("{0}: {1}")]
@@ -27,52 +27,54 @@ pub enum Unusable {
     Tls(#[from] TlsError),
 }
 
-pub(super) fn read(path: &str) -> Result<Vec<u8>, Unusable> {
-    let unread = |error| Unusable::Unread(path.to_owned(), error);
+pub(super) fn read(path: &str) -> Result<Vec<u8>, KeyLoadError> {
+    let unread = |error| KeyLoadError::Unread(path.to_owned(), error);
     let mut bytes = Vec::new();
     File::open(path).map_err(unread)?.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes).map_err(unread)?;
     Ok(bytes)
 }
 
 /// A store's name in messages.
-pub(super) fn name(store: &Store) -> String {
+pub(super) fn name(store: &StoreSource) -> String {
     match store {
-        Store::File { path, .. } => path.clone(),
-        Store::Text(_) => "the PEM text in the settings".to_owned(),
+        StoreSource::File { path, .. } => path.clone(),
+        StoreSource::Text(_) => "the PEM text in the settings".to_owned(),
     }
 }
 
-fn contents(store: &Store) -> Result<(String, Vec<u8>, Option<&str>), Unusable> {
+fn contents(store: &StoreSource) -> Result<(String, Vec<u8>, Option<&str>), KeyLoadError> {
     match store {
-        Store::File { path, password } => {
-            Ok((name(store), read(path)?, password.as_ref().map(|Hidden(password)| password.as_str())))
-        }
-        Store::Text(Hidden(text)) => Ok((name(store), text.clone().into(), None)),
+        StoreSource::File { path, password } => Ok((
+            name(store),
+            read(path)?,
+            password.as_ref().map(|RedactedString(password)| password.as_str()),
+        )),
+        StoreSource::Text(RedactedString(text)) => Ok((name(store), text.clone().into(), None)),
     }
 }
 
-pub(super) fn trusted(store: &Store) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+pub(super) fn trusted(store: &StoreSource) -> Result<Vec<CertificateDer<'static>>, KeyLoadError> {
     let (name, bytes, password) = contents(store)?;
-    certificates(&bytes, password).map_err(|error| Unusable::Keys(name, error))
+    certificates(&bytes, password).map_err(|error| KeyLoadError::Keys(name, error))
 }
 
 /// What connections are encrypted with.
 #[derive(Debug)]
-pub(super) struct Configs {
+pub(super) struct TlsConfigs {
     pub(super) identities: Vec<Identity>,
     pub(super) server: Arc<ServerConfig>,
     /// For dialling others of the same authority, where there is one.
     pub(super) client: Option<Arc<ClientConfig>>,
 }
 
-pub(super) fn read_stores(settings: &TlsSettings) -> Result<ServerSide, Unusable> {
+pub(super) fn read_stores(settings: &TlsSettings) -> Result<ServerTlsOptions, KeyLoadError> {
     let (name, bytes, password) = contents(&settings.keys)?;
-    let key_password = settings.key_password.as_ref().map(|Hidden(password)| password.as_str());
+    let key_password = settings.key_password.as_ref().map(|RedactedString(password)| password.as_str());
     let lists =
-        |path: &String| revocations(&read(path)?).map_err(|error| Unusable::Keys(path.clone(), error));
-    Ok(ServerSide {
+        |path: &String| revocations(&read(path)?).map_err(|error| KeyLoadError::Keys(path.clone(), error));
+    Ok(ServerTlsOptions {
         identities: identities(&bytes, password, key_password)
-            .map_err(|error| Unusable::Keys(name, error))?,
+            .map_err(|error| KeyLoadError::Keys(name, error))?,
         client_auth: settings.client_auth,
         trusted: settings.trusted.as_ref().map(trusted).transpose()?.unwrap_or_default(),
         revoked: settings.revoked.as_ref().map(lists).transpose()?.unwrap_or_default(),
@@ -80,22 +82,22 @@ pub(super) fn read_stores(settings: &TlsSettings) -> Result<ServerSide, Unusable
     })
 }
 
-pub(super) fn configs(side: ServerSide) -> Result<Configs, Unusable> {
+pub(super) fn configs(side: ServerTlsOptions) -> Result<TlsConfigs, KeyLoadError> {
     let server = side.build()?;
-    let ServerSide { identities, trusted, revoked, ciphers, client_auth } = side;
+    let ServerTlsOptions { identities, trusted, revoked, ciphers, client_auth } = side;
     // The authority says who is a broker; which one it is, whatever its address, the greeting tells.
     let dialling =
-        ClientSide { identity: identities.first().cloned(), trusted, checks_names: false, ciphers };
+        ClientTlsOptions { identity: identities.first().cloned(), trusted, checks_names: false, ciphers };
     let client =
         (client_auth == ClientAuth::Required).then(|| dialling.build_refusing(&revoked)).transpose()?;
-    Ok(Configs { identities, server, client })
+    Ok(TlsConfigs { identities, server, client })
 }
 
 /// The files that it comes from.
 pub(super) fn sources(settings: &TlsSettings) -> Vec<String> {
-    let path = |store: &Store| match store {
-        Store::File { path, .. } => Some(path.clone()),
-        Store::Text(_) => None,
+    let path = |store: &StoreSource| match store {
+        StoreSource::File { path, .. } => Some(path.clone()),
+        StoreSource::Text(_) => None,
     };
     let trusted = settings.trusted.as_ref().and_then(path);
     path(&settings.keys).into_iter().chain(trusted).chain(settings.revoked.clone()).collect()

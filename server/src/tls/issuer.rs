@@ -5,10 +5,10 @@ use std::time::Duration;
 use auth::rustls::pki_types::CertificateDer;
 use auth::tls::{Ciphers, is_anchor_for};
 use auth::token::KeySet;
-use engine::config::{KeySource, Store};
+use engine::config::{KeySource, StoreSource};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-use super::files::{self, Unusable};
+use super::files::{self, KeyLoadError};
 
 /// How long the issuer's server may take.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -20,26 +20,27 @@ const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 ///
 /// # Errors
 /// The document is unavailable or malformed.
-pub fn issuer_keys(source: &KeySource) -> Result<KeySet, Unusable> {
+pub fn issuer_keys(source: &KeySource) -> Result<KeySet, KeyLoadError> {
     let (name, bytes) = match source {
         KeySource::File(path) => (path, files::read(path)?),
         KeySource::Url { url, trusted, .. } => (url, fetch(url, trusted.as_ref())?),
     };
-    KeySet::parse(&String::from_utf8_lossy(&bytes)).map_err(|why| Unusable::Text(name.clone(), why))
+    KeySet::parse(&String::from_utf8_lossy(&bytes)).map_err(|why| KeyLoadError::Text(name.clone(), why))
 }
 
 /// The trust anchors for the issuer's server. As in Kafka, a configured trust store replaces the system's CAs.
-fn anchors(url: &str, trusted: Option<&Store>) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+fn anchors(url: &str, trusted: Option<&StoreSource>) -> Result<Vec<CertificateDer<'static>>, KeyLoadError> {
     let Some(store) = trusted else { return Ok(rustls_native_certs::load_native_certs().certs) };
-    let uri =
-        url.parse::<ureq::http::Uri>().map_err(|error| Unusable::Text(url.to_owned(), error.to_string()))?;
+    let uri = url
+        .parse::<ureq::http::Uri>()
+        .map_err(|error| KeyLoadError::Text(url.to_owned(), error.to_string()))?;
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let mut anchors = files::trusted(store)?;
     anchors.retain(|certificate| is_anchor_for(certificate, host));
     Ok(anchors)
 }
 
-fn fetch(url: &str, trusted: Option<&Store>) -> Result<Vec<u8>, Unusable> {
+fn fetch(url: &str, trusted: Option<&StoreSource>) -> Result<Vec<u8>, KeyLoadError> {
     let roots = anchors(url, trusted)?;
     let tls = TlsConfig::builder()
         .root_certs(RootCerts::from(roots.iter().map(|root| Certificate::from_der(root).to_owned())))
@@ -50,7 +51,7 @@ fn fetch(url: &str, trusted: Option<&Store>) -> Result<Vec<u8>, Unusable> {
     let answer = config.tls_config(tls.build()).build().new_agent().get(url).call();
     let bytes =
         answer.and_then(|mut answer| answer.body_mut().with_config().limit(DOCUMENT_BYTES_MAX).read_to_vec());
-    bytes.map_err(|error| Unusable::Text(url.to_owned(), error.to_string()))
+    bytes.map_err(|error| KeyLoadError::Text(url.to_owned(), error.to_string()))
 }
 
 #[cfg(test)]
@@ -58,7 +59,7 @@ mod tests {
     use std::time::UNIX_EPOCH;
 
     use auth::authority::Authority;
-    use engine::config::Hidden;
+    use engine::config::RedactedString;
 
     use super::*;
 
@@ -70,7 +71,7 @@ mod tests {
             ca.issue_pem("issuer", &["localhost".to_owned()], &valid).unwrap(),
             ca.issue_pem("alice", &[], &valid).unwrap(),
         ];
-        let store = Store::Text(Hidden(entries.concat()));
+        let store = StoreSource::Text(RedactedString(entries.concat()));
         let anchors = anchors("https://localhost/keys", Some(&store)).unwrap();
         assert!(anchors == files::trusted(&store).unwrap()[..2], "{} anchors", anchors.len());
     }

@@ -9,10 +9,10 @@
 
 mod files;
 mod issuer;
-mod live;
+mod reload;
 mod session;
 
-pub use files::Unusable;
+pub use files::KeyLoadError;
 pub use issuer::issuer_keys;
-pub use live::{Live, Look, TlsPeers, Watch, on_change, watch};
-pub use session::Session;
+pub use reload::{ReloadCheck, ReloadThread, ReloadableTls, TlsPeers, on_change, watch};
+pub use session::TlsSession;

@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::io::{self, ErrorKind, IoSlice};
 use std::sync::Arc;
 
-use auth::handshake::{Agreed, Handshake};
+use auth::handshake::{CompletedHandshake, Handshake};
 use auth::records::{RECORD_BYTES_MAX, Records, announced};
 use auth::rustls::pki_types::{CertificateDer, ServerName};
 use auth::rustls::{ClientConfig, ServerConfig};
@@ -38,18 +38,18 @@ pub(super) type Receive<'a> = &'a mut dyn FnMut(&mut [u8]) -> io::Result<usize>;
 pub(super) type Send<'a> = &'a mut dyn FnMut(&[IoSlice<'_>]) -> io::Result<usize>;
 
 /// One connection's.
-pub struct Session {
-    stage: Stage,
+pub struct TlsSession {
+    stage: TlsStage,
     certificate: Option<CertificateDer<'static>>,
     /// Received and not decrypted: the beginning of a record, or whoever reads had no more room.
     raw: Vec<u8>,
-    unsent: Unsent,
+    unsent: UnsentBytes,
     /// Bytes that were encrypted and are not all sent: whoever sends is told of none until they are.
     ahead: usize,
     has_ended: bool,
 }
 
-enum Stage {
+enum TlsStage {
     New(Box<Handshake>),
     Agreed(Box<Records>),
     Failed,
@@ -57,14 +57,14 @@ enum Stage {
 
 /// What the socket has not taken yet.
 #[derive(Default)]
-struct Unsent {
+struct UnsentBytes {
     bytes: Vec<u8>,
     sent: usize,
     /// Where that is a buffer of the core.
     kept: Option<Arc<()>>,
 }
 
-impl std::fmt::Debug for Session {
+impl std::fmt::Debug for TlsSession {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Session").field("is_new", &self.is_new()).finish_non_exhaustive()
     }
@@ -74,11 +74,11 @@ fn broken(error: auth::rustls::Error) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, error)
 }
 
-impl Session {
-    fn new(handshake: Handshake) -> Session {
+impl TlsSession {
+    fn new(handshake: Handshake) -> TlsSession {
         let (certificate, raw, unsent) = Default::default();
-        Session {
-            stage: Stage::New(Box::new(handshake)),
+        TlsSession {
+            stage: TlsStage::New(Box::new(handshake)),
             certificate,
             raw,
             unsent,
@@ -91,18 +91,18 @@ impl Session {
     ///
     /// # Errors
     /// The configuration's.
-    pub fn server(config: Arc<ServerConfig>) -> io::Result<Session> {
-        Ok(Session::new(Handshake::server(config).map_err(broken)?))
+    pub fn server(config: Arc<ServerConfig>) -> io::Result<TlsSession> {
+        Ok(TlsSession::new(Handshake::server(config).map_err(broken)?))
     }
 
     /// Of a connection to `host`.
     ///
     /// # Errors
     /// The configuration's, or a host that is none.
-    pub fn client(config: Arc<ClientConfig>, host: &str) -> io::Result<Session> {
+    pub fn client(config: Arc<ClientConfig>, host: &str) -> io::Result<TlsSession> {
         let name =
             ServerName::try_from(host.to_owned()).map_err(|e| io::Error::new(ErrorKind::InvalidInput, e))?;
-        let mut session = Session::new(Handshake::client(config, name).map_err(broken)?);
+        let mut session = TlsSession::new(Handshake::client(config, name).map_err(broken)?);
         session.greet().map(|()| session)
     }
 
@@ -115,15 +115,15 @@ impl Session {
     /// Whether both ends have still to agree.
     #[must_use]
     pub fn is_new(&self) -> bool {
-        !matches!(self.stage, Stage::Agreed(_))
+        !matches!(self.stage, TlsStage::Agreed(_))
     }
 
-    /// Takes the other end's next bytes of the handshake, for [`Session::greet`].
+    /// Takes the other end's next bytes of the handshake, for [`TlsSession::greet`].
     ///
     /// # Errors
     /// [`ErrorKind::WouldBlock`]; the socket's; the other end is gone.
     pub fn hear(&mut self, receive: Receive<'_>) -> io::Result<()> {
-        let Stage::New(handshake) = &mut self.stage else { return Err(ErrorKind::NotConnected.into()) };
+        let TlsStage::New(handshake) = &mut self.stage else { return Err(ErrorKind::NotConnected.into()) };
         let mut bytes = [0; RECEIVED_MIN];
         let n = receive(&mut bytes)?;
         handshake.hear(&bytes[..n]);
@@ -135,15 +135,18 @@ impl Session {
     /// # Errors
     /// The other end does not fit.
     pub fn greet(&mut self) -> io::Result<()> {
-        self.stage = match std::mem::replace(&mut self.stage, Stage::Failed) {
-            Stage::New(mut handshake) => match handshake.advance(&mut self.unsent.bytes).map_err(broken)? {
-                true => {
-                    let Agreed { records, certificate, rest } = handshake.finish().map_err(broken)?;
-                    (self.certificate, self.raw) = (certificate, rest);
-                    Stage::Agreed(Box::new(records))
+        self.stage = match std::mem::replace(&mut self.stage, TlsStage::Failed) {
+            TlsStage::New(mut handshake) => {
+                match handshake.advance(&mut self.unsent.bytes).map_err(broken)? {
+                    true => {
+                        let CompletedHandshake { records, certificate, rest } =
+                            handshake.finish().map_err(broken)?;
+                        (self.certificate, self.raw) = (certificate, rest);
+                        TlsStage::Agreed(Box::new(records))
+                    }
+                    false => TlsStage::New(handshake),
                 }
-                false => Stage::New(handshake),
-            },
+            }
             other => other,
         };
         Ok(())
@@ -158,7 +161,7 @@ impl Session {
             self.hear(receive)?;
             self.greet()?;
         }
-        let Stage::Agreed(records) = &mut self.stage else { return Err(ErrorKind::NotConnected.into()) };
+        let TlsStage::Agreed(records) = &mut self.stage else { return Err(ErrorKind::NotConnected.into()) };
         let first = records.open(&mut self.raw, into).map_err(broken)?;
         self.raw.drain(..first.used);
         let mut given = first.given;
@@ -205,7 +208,7 @@ impl Session {
         while unsent.sent < unsent.bytes.len() {
             unsent.sent += send(&[IoSlice::new(&unsent.bytes[unsent.sent..])])?;
         }
-        if let Unsent { mut bytes, kept: Some(_), .. } = std::mem::take(unsent) {
+        if let UnsentBytes { mut bytes, kept: Some(_), .. } = std::mem::take(unsent) {
             bytes.clear();
             SEALED.set(bytes);
         }
@@ -220,7 +223,9 @@ impl Session {
     pub fn send(&mut self, parts: &[IoSlice<'_>], send: Send<'_>) -> io::Result<usize> {
         if self.ahead == 0 {
             self.flush(send)?;
-            let Stage::Agreed(records) = &mut self.stage else { return Err(ErrorKind::NotConnected.into()) };
+            let TlsStage::Agreed(records) = &mut self.stage else {
+                return Err(ErrorKind::NotConnected.into());
+            };
             let unsent = &mut self.unsent;
             unsent.kept = KEPT.with(|kept| (Arc::strong_count(kept) <= KEPT_MAX).then(|| kept.clone()));
             if unsent.kept.is_some() {
@@ -236,7 +241,7 @@ impl Session {
 
     /// Says that nothing more will come, if there is room for that.
     pub fn end(&mut self, send: Send<'_>) {
-        if let Stage::Agreed(records) = &mut self.stage {
+        if let TlsStage::Agreed(records) = &mut self.stage {
             records.say_last(&mut self.unsent.bytes);
         }
         let _ = self.flush(send);

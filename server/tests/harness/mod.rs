@@ -11,7 +11,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use server::{Config, Running, Sources};
+use server::{Config, ConfigSources, RunningBroker};
 use wire::ErrorCode;
 
 pub(crate) use batches::{batch, batch_at, records, values};
@@ -75,7 +75,7 @@ pub(crate) fn samples(page: &str, name: &str) -> Vec<f64> {
 
 /// A broker of its own for one test.
 pub(crate) struct Broker {
-    running: Option<Running>,
+    running: Option<RunningBroker>,
     data: PathBuf,
     set: Vec<String>,
     _dir: tempfile::TempDir,
@@ -118,7 +118,7 @@ impl Broker {
     /// Stops it, if it runs, and starts it again on the same data.
     pub(crate) fn restart(&mut self) {
         self.stop();
-        let sources = Sources { set: self.set.clone(), ..Sources::default() };
+        let sources = ConfigSources { set: self.set.clone(), ..ConfigSources::default() };
         self.running = Some(server::start(Config::load(&sources).unwrap()).unwrap());
     }
 

@@ -1,7 +1,7 @@
 //! The core-direct listener: a node for each core.
 
 use crate::harness::{Broker, Client, Want, batch, directory, until, values};
-use server::{Config, Sources};
+use server::{Config, ConfigSources};
 use wire::{
     ErrorCode, Message, Reader, alter_partition_reassignments, describe_cluster, describe_configs,
     find_coordinator, list_partition_reassignments, metadata,
@@ -199,7 +199,7 @@ fn a_listener_that_is_not_there_or_has_no_ports_for_all_cores_is_refused() {
         let dir = directory();
         let mut set: Vec<String> = set.iter().map(|s| (*s).to_owned()).collect();
         set.extend([format!("log.dirs={}", dir.path().display()), "server.cores=0,1".to_owned()]);
-        let config = Config::load(&Sources { set, ..Sources::default() }).unwrap();
+        let config = Config::load(&ConfigSources { set, ..ConfigSources::default() }).unwrap();
         server::start(config).unwrap_err().to_string()
     };
     let error = refused(&["listeners=PLAINTEXT://127.0.0.1:0", "net.core_direct=CORES"]);

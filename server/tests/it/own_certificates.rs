@@ -8,9 +8,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use auth::authority::Authority;
 use auth::own_certificate::CertificateDefect;
 use auth::rustls::{ClientConnection, Connection, ServerConnection};
-use auth::tls::{Ciphers, ClientAuth, ClientSide};
-use engine::config::{Store, TlsSettings};
-use server::tls::{Live, TlsPeers, Unusable, on_change};
+use auth::tls::{Ciphers, ClientAuth, ClientTlsOptions};
+use engine::config::{StoreSource, TlsSettings};
+use server::tls::{KeyLoadError, ReloadableTls, TlsPeers, on_change};
 
 use crate::harness::directory;
 
@@ -27,7 +27,7 @@ fn issue(ca: &Authority, validity: &Range<SystemTime>) -> String {
 fn write_stores(dir: &tempfile::TempDir, key_store: &str, trusted: &Authority) -> TlsSettings {
     let store = |name: &str, text: &str| {
         std::fs::write(dir.path().join(name), text).unwrap();
-        Store::File { path: dir.path().join(name).display().to_string(), password: None }
+        StoreSource::File { path: dir.path().join(name).display().to_string(), password: None }
     };
     TlsSettings {
         keys: store("keys.pem", key_store),
@@ -39,8 +39,12 @@ fn write_stores(dir: &tempfile::TempDir, key_store: &str, trusted: &Authority) -
     }
 }
 
-fn handshake(broker: &Live, broker_ca: &Authority, client_ca: &Authority) -> Result<(), auth::rustls::Error> {
-    let client = ClientSide {
+fn handshake(
+    broker: &ReloadableTls,
+    broker_ca: &Authority,
+    client_ca: &Authority,
+) -> Result<(), auth::rustls::Error> {
+    let client = ClientTlsOptions {
         identity: auth::keys::identities(issue(client_ca, &valid()).as_bytes(), None, None).unwrap().pop(),
         trusted: auth::keys::certificates(broker_ca.certificate_pem(&valid()).unwrap().as_bytes(), None)
             .unwrap(),
@@ -72,9 +76,9 @@ fn an_interbroker_certificate_that_peers_would_reject_stops_the_start() {
         (ca.issue_pem("client only", &[], &valid()).unwrap(), "extendedKeyUsage"),
     ] {
         let settings = write_stores(&dir, &key_store, &ca);
-        let error = Live::load(&settings, TlsPeers::Brokers).map(drop).unwrap_err().to_string();
+        let error = ReloadableTls::load(&settings, TlsPeers::Brokers).map(drop).unwrap_err().to_string();
         assert!(error.contains("keys.pem") && error.contains(expected), "{error}");
-        Live::load(&settings, TlsPeers::Clients).expect("a client listener only warns");
+        ReloadableTls::load(&settings, TlsPeers::Clients).expect("a client listener only warns");
     }
 }
 
@@ -82,7 +86,7 @@ fn an_interbroker_certificate_that_peers_would_reject_stops_the_start() {
 fn a_bad_renewal_keeps_the_certificate_but_updates_the_trust_store() {
     let (dir, [ca, next]) = (directory(), ["ca", "next"].map(|name| Authority::new(name).unwrap()));
     for peers in [TlsPeers::Clients, TlsPeers::Brokers] {
-        let broker = Live::load(&write_stores(&dir, &issue(&ca, &valid()), &ca), peers).unwrap();
+        let broker = ReloadableTls::load(&write_stores(&dir, &issue(&ca, &valid()), &ca), peers).unwrap();
         write_stores(&dir, &issue(&next, &EXPIRED), &next);
         assert!(broker.renew().is_err());
         handshake(&broker, &ca, &next).unwrap();
@@ -99,7 +103,7 @@ fn a_certificate_that_is_not_valid_yet_is_retried_until_it_is() {
     let (path, counter) = (dir.path().join("keys.pem"), attempts.clone());
     let mut poll =
         on_change(vec![path.display().to_string()], move || match counter.fetch_add(1, Ordering::Relaxed) {
-            0 | 1 => Err(Unusable::Certificate(String::new(), CertificateDefect::NotValidYet)),
+            0 | 1 => Err(KeyLoadError::Certificate(String::new(), CertificateDefect::NotValidYet)),
             _ => Ok(()),
         });
     std::fs::write(path, "renewed").unwrap();

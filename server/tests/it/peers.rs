@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use engine::io::Address;
 use server::net::socket::bind;
 use server::peer::PeerNetwork;
-use sim::contract::links::{self, Ends};
+use sim::contract::links::{self, EndpointPair};
 use sim::contract_tests;
 use store::runtime::{ExecutorSettings, RingKind, start};
 
@@ -25,7 +25,7 @@ fn on_sockets(scenario: &'static str) {
         let job = move || async move {
             let ((here, _), (there, address), (gone, nowhere)) = (open(), open(), open());
             drop(gone);
-            links::run(scenario, Ends { here, there, address, nowhere }).await;
+            links::run(scenario, EndpointPair { here, there, address, nowhere }).await;
         };
         start(settings, job).expect("an executor").join().expect("the rule holds");
     }

@@ -1,6 +1,6 @@
 //! Security settings are enforced or stop the start, whichever source they come from.
 
-use server::{Config, Sources};
+use server::{Config, ConfigSources};
 use wire::{ErrorCode, Message, Reader, sasl_authenticate, sasl_handshake};
 
 use crate::harness::{Broker, directory};
@@ -9,16 +9,16 @@ const PLAIN: &str = "listeners=IN://127.0.0.1:1,OUT://127.0.0.1:2\nsasl.enabled.
                      listener.security.protocol.map=IN:SASL_PLAINTEXT,OUT:SASL_PLAINTEXT\n";
 const PROVIDERS: &str = "org.apache.kafka.common.config.provider";
 
-fn load(properties: &str, sources: Sources) -> Result<Config, String> {
+fn load(properties: &str, sources: ConfigSources) -> Result<Config, String> {
     let dir = directory();
     let file = dir.path().join("server.properties");
     std::fs::write(&file, properties).unwrap();
-    Config::load(&Sources { file: Some(file), ..sources }).map_err(|error| error.to_string())
+    Config::load(&ConfigSources { file: Some(file), ..sources }).map_err(|error| error.to_string())
 }
 
-fn env(variables: &[(&str, &str)]) -> Sources {
+fn env(variables: &[(&str, &str)]) -> ConfigSources {
     let env = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    Sources { env, ..Sources::default() }
+    ConfigSources { env, ..ConfigSources::default() }
 }
 
 #[track_caller]
@@ -43,7 +43,7 @@ fn placeholders_are_resolved_or_refused_in_every_source() {
         (setting.as_str(), env(&[])),
         ("", env(&[("KAFKA_SASL_JAAS_CONFIG", jaas)])),
         ("", env(&[("RINGLOG_SASL_JAAS_CONFIG", jaas)])),
-        ("", Sources { set: vec![setting.clone()], ..Sources::default() }),
+        ("", ConfigSources { set: vec![setting.clone()], ..ConfigSources::default() }),
     ] {
         sources.env.push(("SECRET".to_owned(), "hush".to_owned()));
         assert_refused(load(&format!("{PLAIN}{line}"), sources.clone()), "config.providers.vars.class");
@@ -175,7 +175,13 @@ fn the_listen_flag_does_not_silently_replace_a_secured_listener() {
         let file = format!(
             "listeners={protocol}://127.0.0.1:1\nssl.keystore.location=/k\nsasl.enabled.mechanisms=SCRAM-SHA-256"
         );
-        load(&file, Sources { flags: vec![("listeners".to_owned(), flag.to_owned())], ..Sources::default() })
+        load(
+            &file,
+            ConfigSources {
+                flags: vec![("listeners".to_owned(), flag.to_owned())],
+                ..ConfigSources::default()
+            },
+        )
     };
     for protocol in ["SSL", "SASL_PLAINTEXT", "SASL_SSL"] {
         assert_refused(with(protocol, "127.0.0.1:2"), &format!("--listen {protocol}://"));
@@ -221,9 +227,9 @@ const TLS: &str = "listeners=OUT://127.0.0.1:1\nlistener.security.protocol.map=O
 
 #[test]
 fn the_listen_flag_does_not_drop_the_security_settings_of_a_listener() {
-    let flag = || Sources {
+    let flag = || ConfigSources {
         flags: vec![("listeners".to_owned(), "SSL://127.0.0.1:2".to_owned())],
-        ..Sources::default()
+        ..ConfigSources::default()
     };
     let file = format!("{TLS}listener.name.out.ssl.client.auth=required\n");
     assert_refused(load(&file, flag()), "drops listener.name.out.ssl.client.auth");

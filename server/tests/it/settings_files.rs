@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use server::{Config, Sources};
+use server::{Config, ConfigSources};
 
 /// Reads `text` as a file of this name.
 fn load(name: &str, text: impl AsRef<[u8]>) -> Result<Config, String> {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join(name);
     std::fs::write(&file, text).unwrap();
-    Config::load(&Sources { file: Some(file), ..Sources::default() }).map_err(|e| e.to_string())
+    Config::load(&ConfigSources { file: Some(file), ..ConfigSources::default() }).map_err(|e| e.to_string())
 }
 
 fn kafkas(text: impl AsRef<[u8]>) -> Config {
@@ -159,7 +159,8 @@ fn a_file_is_told_by_what_stands_in_it() {
     }
     let typo = load("ringlog.toml", "[kafka]\nnum.partition = 6\n").unwrap_err();
     assert!(typo.contains("num.partitions"), "only Kafka's own files may name what nobody knows: {typo}");
-    let missing = Sources { file: Some(PathBuf::from("/no/such.properties")), ..Sources::default() };
+    let missing =
+        ConfigSources { file: Some(PathBuf::from("/no/such.properties")), ..ConfigSources::default() };
     assert!(Config::load(&missing).unwrap_err().to_string().contains("/no/such.properties"));
 }
 
@@ -174,14 +175,14 @@ fn the_environment_of_kafkas_containers_is_taken_below_our_own() {
         ("KAFKA_PORT", "tcp://10.0.0.1:9092"),
         ("RINGLOG_KAFKA__NUM_PARTITIONS", "4"),
     ];
-    let sources = Sources { env: env.map(pair).into(), ..Sources::default() };
+    let sources = ConfigSources { env: env.map(pair).into(), ..ConfigSources::default() };
     let config = Config::load(&sources).unwrap();
     assert_eq!((config.broker.num_partitions, config.broker.node_id.0), (4, 9));
     assert_eq!(config.broker.topic_defaults().retention_ms, Some(5 * 3_600_000));
-    let flags = Sources { set: vec!["num.partitions=5".to_owned()], ..sources };
+    let flags = ConfigSources { set: vec!["num.partitions=5".to_owned()], ..sources };
     assert_eq!(Config::load(&flags).unwrap().broker.num_partitions, 5, "flags win over everything");
     let told = [("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://broker.example:9092")].map(pair).to_vec();
-    let config = Config::load(&Sources { env: told, ..Sources::default() }).unwrap();
+    let config = Config::load(&ConfigSources { env: told, ..ConfigSources::default() }).unwrap();
     assert_eq!(config.broker.listeners[0].to_string(), "PLAINTEXT://:9092", "or nobody could follow it");
 }
 
@@ -199,7 +200,7 @@ fn users_come_from_the_jaas_file_and_the_environment_of_a_container() {
     ]
     .map(|(name, value)| (name.to_owned(), value.to_owned()))
     .into();
-    let config = server::Config::load(&server::Sources { env, ..Default::default() }).unwrap();
+    let config = server::Config::load(&server::ConfigSources { env, ..Default::default() }).unwrap();
     let users =
         config.broker.security.listeners[0].passwords.iter().map(|(user, password)| (&**user, &*password.0));
     assert_eq!(users.collect::<Vec<_>>(), [("alice", "a//b")]);

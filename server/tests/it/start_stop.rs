@@ -3,11 +3,11 @@
 use std::net::{SocketAddr, TcpListener};
 
 use crate::harness::{Broker, batch, directory};
-use server::{Config, Sources, StartError};
+use server::{Config, ConfigSources, StartError};
 use wire::ErrorCode;
 
-fn start(set: &[String]) -> Result<server::Running, StartError> {
-    server::start(Config::load(&Sources { set: set.to_vec(), ..Sources::default() }).unwrap())
+fn start(set: &[String]) -> Result<server::RunningBroker, StartError> {
+    server::start(Config::load(&ConfigSources { set: set.to_vec(), ..ConfigSources::default() }).unwrap())
 }
 
 fn settings(data: &std::path::Path, listen: &str) -> Vec<String> {

@@ -3,12 +3,12 @@
 use clap::{Args, Subcommand};
 
 use super::cluster::Cluster;
-use super::connect::Brokers;
-use super::output::{Look, Output, print_json};
+use super::connect::ConnectionArgs;
+use super::output::{OutputArgs, OutputFormat, print_json};
 use super::placement::add::{self, AddArgs};
 use super::placement::decommission::{self, DecommissionArgs};
 use super::placement::rebalance::{self, RebalanceArgs};
-use super::status::Status;
+use super::status::ClusterStatus;
 use super::table::terminal_columns;
 use super::{certs, exit, init, recover, serve};
 
@@ -33,9 +33,9 @@ pub struct ClusterArgs {
     #[command(subcommand)]
     command: Option<ClusterCommand>,
     #[command(flatten)]
-    brokers: Brokers,
+    brokers: ConnectionArgs,
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -86,9 +86,9 @@ pub struct BrokerArgs {
     #[command(subcommand)]
     command: Option<BrokerCommand>,
     #[command(flatten)]
-    brokers: Brokers,
+    brokers: ConnectionArgs,
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -111,16 +111,16 @@ pub fn run_cluster(args: &ClusterArgs) -> anyhow::Result<u8> {
     if let Some(ClusterCommand::Id) = args.command {
         let id = cluster.id.clone();
         match look {
-            Look::Json => print_json([("cluster_id", id.into())]),
-            Look::Text => println!("{}", id.unwrap_or_default()),
+            OutputFormat::Json => print_json([("cluster_id", id.into())]),
+            OutputFormat::Text => println!("{}", id.unwrap_or_default()),
         }
         return Ok(0);
     }
     if let Some(ClusterCommand::Remove { node }) = args.command {
         cluster.unregister(node)?;
         match look {
-            Look::Json => print_json([("removed", node.into())]),
-            Look::Text => println!("removed broker {node}"),
+            OutputFormat::Json => print_json([("removed", node.into())]),
+            OutputFormat::Text => println!("removed broker {node}"),
         }
         return Ok(0);
     }
@@ -130,10 +130,10 @@ pub fn run_cluster(args: &ClusterArgs) -> anyhow::Result<u8> {
         Some(ClusterCommand::Decommission(args)) => return decommission::run(&mut cluster, args, look),
         _ => {}
     }
-    let status = Status::learn(&mut cluster)?.with_lags(&mut cluster);
+    let status = ClusterStatus::learn(&mut cluster)?.with_lags(&mut cluster);
     match look {
-        Look::Json => status.print_json(),
-        Look::Text => print!("{}", status.text(terminal_columns())),
+        OutputFormat::Json => status.print_json(),
+        OutputFormat::Text => print!("{}", status.text(terminal_columns())),
     }
     let is_asked = matches!(args.command, Some(ClusterCommand::Status));
     Ok(if is_asked && !status.is_well() { exit::UNWELL } else { 0 })
@@ -142,10 +142,10 @@ pub fn run_cluster(args: &ClusterArgs) -> anyhow::Result<u8> {
 /// Runs `ringlog broker`.
 pub fn run_broker(args: &BrokerArgs) -> anyhow::Result<()> {
     let (Some(BrokerCommand::List) | None) = args.command;
-    let status = Status::learn(&mut Cluster::connect(&args.brokers)?)?;
+    let status = ClusterStatus::learn(&mut Cluster::connect(&args.brokers)?)?;
     match args.output.look() {
-        Look::Json => print_json([("brokers", status.brokers_json())]),
-        Look::Text => print!("{}", status.brokers(terminal_columns())),
+        OutputFormat::Json => print_json([("brokers", status.brokers_json())]),
+        OutputFormat::Text => print!("{}", status.brokers(terminal_columns())),
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::Context;
 use auth::authority::Authority;
 
-use super::output::{Look, print_json};
+use super::output::{OutputFormat, print_json};
 
 const FILES: &str = "\
 Existing files are kept, so you can rerun this to add hosts and clients.
@@ -61,7 +61,7 @@ fn valid_for(days: u32) -> Range<SystemTime> {
     now - DAY..now + DAY * days
 }
 
-pub(super) fn run(args: &CertsArgs, look: Look) -> anyhow::Result<()> {
+pub(super) fn run(args: &CertsArgs, look: OutputFormat) -> anyhow::Result<()> {
     fs::create_dir_all(&args.out).with_context(|| args.out.display().to_string())?;
     let mut written = Vec::new();
     // Gives what the file holds afterwards.
@@ -100,11 +100,11 @@ pub(super) fn run(args: &CertsArgs, look: Look) -> anyhow::Result<()> {
         keep(format!("{client}-client.pem"), outer.issue_pem(client, &[], &valid)?)?;
     }
     match look {
-        Look::Json => print_json([("written", written.into())]),
-        Look::Text if written.is_empty() => {
+        OutputFormat::Json => print_json([("written", written.into())]),
+        OutputFormat::Text if written.is_empty() => {
             println!("all files already exist; delete a file to regenerate it")
         }
-        Look::Text => written.iter().for_each(|path| println!("wrote {path}")),
+        OutputFormat::Text => written.iter().for_each(|path| println!("wrote {path}")),
     }
     Ok(())
 }

@@ -6,12 +6,12 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use perf::address::admin_address;
 use perf::admin;
-use perf::paint::{Verdict, paint};
+use perf::color::{VerdictStyle, paint};
 use perf::report::calendar::utc;
 use perf::security::SecurityArgs;
 use serde::Deserialize;
 
-use super::output::{Output, print_json};
+use super::output::{OutputArgs, print_json};
 
 /// `ringlog clock`
 #[derive(Args, Clone, Debug)]
@@ -24,7 +24,7 @@ pub struct ClockArgs {
     #[command(flatten)]
     security: SecurityArgs,
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -36,7 +36,7 @@ enum ClockCommand {
 /// A core's line of the endpoint.
 #[derive(Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
-struct Judged {
+struct CoreClockStatus {
     held: bool,
     ahead_ms: i64,
     wall_ms: u64,
@@ -50,7 +50,7 @@ pub fn run(args: &ClockArgs) -> anyhow::Result<()> {
         None => admin::ask(&args.admin, &args.security, "GET", "/clock")?,
         Some(ClockCommand::Accept) => admin::ask(&args.admin, &args.security, "POST", "/clock/accept")?,
     };
-    let cores: Vec<Judged> = body
+    let cores: Vec<CoreClockStatus> = body
         .lines()
         .map(serde_json::from_str)
         .collect::<Result<_, _>>()
@@ -73,10 +73,10 @@ pub fn run(args: &ClockArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn text(judged: &Judged) -> String {
+fn text(judged: &CoreClockStatus) -> String {
     let (wall, believed) = (utc(judged.wall_ms), utc(judged.believed_ms));
     if !judged.held {
-        return format!("The wall clock is {}: {wall}\n", paint(Verdict::Good, "trusted"));
+        return format!("The wall clock is {}: {wall}\n", paint(VerdictStyle::Good, "trusted"));
     }
     format!(
         "{}: the wall clock jumped {} ahead\n\
@@ -84,7 +84,7 @@ fn text(judged: &Judged) -> String {
          retention clock  {believed}\n\
          Retention ignores the jump. If the new time is correct, run `ringlog clock accept`.\n\
          Otherwise correct the system clock, or the new time will be accepted in {}.\n",
-        paint(Verdict::Bad, "HELD"),
+        paint(VerdictStyle::Bad, "HELD"),
         span(judged.ahead_ms.unsigned_abs()),
         span(judged.steady_in_ms),
     )
@@ -107,7 +107,7 @@ mod tests {
     fn a_jump_is_told_with_both_times_and_the_ways_out() {
         let wall_ms = 1_763_870_400_000;
         let ahead_ms = 10 * 86_400_000 + 3_600_000;
-        let jumped = Judged {
+        let jumped = CoreClockStatus {
             held: true,
             ahead_ms,
             wall_ms,
@@ -121,7 +121,7 @@ mod tests {
             assert!(said.contains(part), "{said} has no {part}");
         }
         assert_eq!(
-            text(&Judged { held: false, ..jumped }),
+            text(&CoreClockStatus { held: false, ..jumped }),
             "The wall clock is trusted: 23 November 2025, 04:00:00 UTC\n"
         );
     }

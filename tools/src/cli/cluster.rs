@@ -7,13 +7,13 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use perf::load::client::{Client, ClientError, host_port};
-use perf::security::Profile;
+use perf::security::ClientProfile;
 use uuid::Uuid;
 use wire::{
     ApiKey, ErrorCode, describe_log_dirs, find_coordinator, list_offsets, metadata, unregister_broker,
 };
 
-use super::connect::Brokers;
+use super::connect::ConnectionArgs;
 use super::offsets::Offsets;
 
 /// How long a coordinator may take to be there: the first question creates the offsets topic.
@@ -23,7 +23,7 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
 const COORDINATOR_POLL: Duration = Duration::from_millis(100);
 
 /// A partition by name.
-pub(super) type Place = (String, i32);
+pub(super) type NamedPartition = (String, i32);
 
 /// A partition as metadata shows it.
 #[derive(Clone, Debug)]
@@ -62,14 +62,14 @@ impl BrokerInfo {
 
 impl TopicInfo {
     /// Every partition by name.
-    pub(super) fn places(&self) -> impl Iterator<Item = Place> + '_ {
+    pub(super) fn places(&self) -> impl Iterator<Item = NamedPartition> + '_ {
         self.partitions.iter().map(|p| (self.name.clone(), p.index))
     }
 }
 
 /// The connections.
 pub(super) struct Cluster {
-    profile: Profile,
+    profile: ClientProfile,
     first: Client,
     clients: HashMap<i32, Client>,
     addresses: BTreeMap<i32, String>,
@@ -99,7 +99,7 @@ pub(super) fn granted(
 
 impl Cluster {
     /// Connects to the first broker that answers and learns of the others.
-    pub(super) fn connect(brokers: &Brokers) -> anyhow::Result<Cluster> {
+    pub(super) fn connect(brokers: &ConnectionArgs) -> anyhow::Result<Cluster> {
         let profile = brokers.profile()?;
         let first = Client::connect_any(&profile.brokers, &profile.access)?;
         let mut cluster = Cluster {
@@ -228,7 +228,7 @@ impl Cluster {
     }
 
     /// Bytes on disk of each partition, all replicas together; none from brokers that do not tell.
-    pub(super) fn sizes(&mut self) -> Result<HashMap<Place, i64>, ClientError> {
+    pub(super) fn sizes(&mut self) -> Result<HashMap<NamedPartition, i64>, ClientError> {
         let mut found = HashMap::new();
         for node in self.nodes() {
             let client = self.node(node)?;
@@ -267,7 +267,7 @@ impl Cluster {
     pub(super) fn offsets(
         &mut self,
         topics: &[TopicInfo],
-        places: &[Place],
+        places: &[NamedPartition],
         timestamp: i64,
     ) -> Result<Offsets, ClientError> {
         let (mut found, isolation_level) = (HashMap::new(), self.isolation_level);
@@ -345,10 +345,10 @@ pub(super) fn until_ready<T>(
 /// Which leader has which of the partitions; those without one go to `found` with the reason.
 pub(super) fn by_leader<T>(
     topics: &[TopicInfo],
-    places: &[Place],
-    found: &mut HashMap<Place, Result<T, ErrorCode>>,
-) -> BTreeMap<i32, Vec<Place>> {
-    let mut out: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
+    places: &[NamedPartition],
+    found: &mut HashMap<NamedPartition, Result<T, ErrorCode>>,
+) -> BTreeMap<i32, Vec<NamedPartition>> {
+    let mut out: BTreeMap<i32, Vec<NamedPartition>> = BTreeMap::new();
     for place in places {
         let topic = topics.iter().find(|t| t.name == place.0);
         let partition = topic.and_then(|t| t.partitions.iter().find(|p| p.index == place.1));

@@ -1,16 +1,16 @@
 //! What every command that talks to a broker shares: where the brokers are, and how to get in.
 
 use perf::address::broker_address;
-use perf::security::{Profile, SecurityArgs};
+use perf::security::{ClientProfile, SecurityArgs};
 
-use super::exit::Usage;
+use super::exit::UsageError;
 
 /// Where a broker listens that was told nothing.
 const DEFAULT: &str = "127.0.0.1:9092";
 
 /// Where the brokers are.
 #[derive(clap::Args, Clone, Debug)]
-pub(super) struct Brokers {
+pub(super) struct ConnectionArgs {
     /// Bootstrap brokers, comma-separated; the port defaults to 9092 [default: bootstrap.servers from --command-config,
     /// or 127.0.0.1:9092]
     #[arg(
@@ -29,9 +29,9 @@ pub(super) struct Brokers {
     security: SecurityArgs,
 }
 
-impl Brokers {
+impl ConnectionArgs {
     /// The brokers, at least one, and what connections to them are made with.
-    pub(super) fn profile(&self) -> Result<Profile, Usage> {
+    pub(super) fn profile(&self) -> Result<ClientProfile, UsageError> {
         let mut profile = self.security.read()?;
         if !self.brokers.is_empty() {
             profile.brokers.clone_from(&self.brokers);

@@ -6,27 +6,27 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use engine::config::exposure::exposures;
-use perf::paint::{Verdict, paint};
+use perf::color::{VerdictStyle, paint};
 use perf::report::units;
 use rustix::fs::{Mode, OFlags, open, statvfs, unlink};
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
 
 use super::exit;
-use super::output::{Output, print_json};
+use super::output::{OutputArgs, print_json};
 use super::table::{folded, table, terminal_columns};
 
 /// `ringlog doctor`
 #[derive(Args, Clone, Debug)]
 pub struct DoctorArgs {
     /// Data directory to check [default: the one that `ringlog bench` uses]
-    #[arg(long, value_name = "DIR", default_value_os_t = perf::places::data(), hide_default_value = true)]
+    #[arg(long, value_name = "DIR", default_value_os_t = perf::default_dirs::data(), hide_default_value = true)]
     data: PathBuf,
     /// Broker configuration file to check for unsecured ports
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 /// How much a failed condition matters.
@@ -79,7 +79,7 @@ const DISK_BYTES_MIN: u64 = 4 << 30;
 /// Runs the command; the code is 3 if a broker would not start.
 pub fn run(args: &DoctorArgs) -> anyhow::Result<u8> {
     let mut findings = findings(&args.data);
-    let sources = server::Sources { file: args.config.clone(), ..server::Sources::default() };
+    let sources = server::ConfigSources { file: args.config.clone(), ..server::ConfigSources::default() };
     let config = server::Config::load(&sources).map_err(server::StartError::from)?;
     findings.extend(exposures(&config.broker).into_iter().map(|found| Finding {
         condition: "open port",
@@ -106,9 +106,9 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<u8> {
 fn text(findings: &[Finding]) -> String {
     let row = |f: &Finding| {
         let passed = match (f.passed, f.severity) {
-            (true, _) => paint(Verdict::Good, "yes"),
-            (false, Severity::Fatal) => paint(Verdict::Bad, "NO"),
-            (false, _) => paint(Verdict::Doubtful, "NO"),
+            (true, _) => paint(VerdictStyle::Good, "yes"),
+            (false, Severity::Fatal) => paint(VerdictStyle::Bad, "NO"),
+            (false, _) => paint(VerdictStyle::Doubtful, "NO"),
         };
         vec![
             f.condition.to_string(),

@@ -7,9 +7,9 @@ use perf::load::client::ClientError;
 use serde_json::json;
 use wire::{ErrorCode, elect_leaders};
 
-use super::cluster::{Cluster, PartitionInfo, Place, TopicInfo, refused};
+use super::cluster::{Cluster, NamedPartition, PartitionInfo, TopicInfo, refused};
 use super::names::Topics;
-use super::output::{Look, confirm, print_json};
+use super::output::{OutputFormat, confirm, print_json};
 
 /// How long the cluster may take, ms.
 const TIMEOUT_MS: i32 = 30_000;
@@ -42,7 +42,7 @@ pub(super) struct ElectArgs {
 }
 
 /// Runs the command.
-pub(super) fn run(cluster: &mut Cluster, args: &ElectArgs, look: Look) -> anyhow::Result<()> {
+pub(super) fn run(cluster: &mut Cluster, args: &ElectArgs, look: OutputFormat) -> anyhow::Result<()> {
     let names = args.topics.resolve(cluster)?;
     let mut topics = cluster.existing(&names)?;
     let is_led = |cluster: &Cluster, p: &PartitionInfo| cluster.members.contains_key(&p.leader);
@@ -61,7 +61,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &ElectArgs, look: Look) -> anyhow
     }
     let told = if topics.is_empty() { HashMap::new() } else { elect(cluster, &topics, args.unclean)? };
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let leaders: HashMap<Place, i32> = cluster
+    let leaders: HashMap<NamedPartition, i32> = cluster
         .topics(Some(&names))?
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|p| ((topic.name.clone(), p.index), p.leader)))
@@ -100,7 +100,7 @@ fn warning(topics: &[TopicInfo]) -> String {
 }
 
 /// Has the preferred replicas of these partitions lead, as far as they can now.
-pub(super) fn prefer(cluster: &mut Cluster, places: &[Place]) -> Result<(), ClientError> {
+pub(super) fn prefer(cluster: &mut Cluster, places: &[NamedPartition]) -> Result<(), ClientError> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in places {
         topics.entry(topic).or_default().push(*partition);
@@ -109,9 +109,9 @@ pub(super) fn prefer(cluster: &mut Cluster, places: &[Place]) -> Result<(), Clie
     call(cluster, asked.collect(), PREFERRED).map(drop)
 }
 
-type Told = HashMap<Place, (ErrorCode, Option<String>)>;
+type ElectionResults = HashMap<NamedPartition, (ErrorCode, Option<String>)>;
 
-fn elect(cluster: &mut Cluster, topics: &[TopicInfo], unclean: bool) -> anyhow::Result<Told> {
+fn elect(cluster: &mut Cluster, topics: &[TopicInfo], unclean: bool) -> anyhow::Result<ElectionResults> {
     let asked = topics.iter().map(|topic| elect_leaders::Topic {
         topic: &topic.name,
         partitions: topic.partitions.iter().map(|p| p.index).collect(),
@@ -123,14 +123,14 @@ fn call(
     cluster: &mut Cluster,
     topics: Vec<elect_leaders::Topic<'_>>,
     election_type: i8,
-) -> Result<Told, ClientError> {
+) -> Result<ElectionResults, ClientError> {
     let request =
         elect_leaders::Request { election_type, topic_partitions: Some(topics), timeout_ms: TIMEOUT_MS };
     let answer: elect_leaders::Response<'_> = cluster.first().call(&request)?;
     if answer.error_code.is_err() {
         return Err(refused("elect leaders", answer.error_code, None));
     }
-    let mut told = Told::new();
+    let mut told = ElectionResults::new();
     for topic in answer.replica_election_results {
         for p in topic.partition_result {
             let detail = p.error_message.map(std::borrow::Cow::into_owned);
@@ -140,16 +140,21 @@ fn call(
     Ok(told)
 }
 
-fn show(topics: &[TopicInfo], told: &Told, leaders: &HashMap<Place, i32>, look: Look) {
+fn show(
+    topics: &[TopicInfo],
+    told: &ElectionResults,
+    leaders: &HashMap<NamedPartition, i32>,
+    look: OutputFormat,
+) {
     let elected = topics
         .iter()
         .flat_map(TopicInfo::places)
         .filter(|place| told.get(place).is_some_and(|(code, _)| !code.is_err()));
-    let elected: BTreeMap<Place, Option<i32>> = elected
+    let elected: BTreeMap<NamedPartition, Option<i32>> = elected
         .map(|place| (place.clone(), leaders.get(&place).copied().filter(|node| *node >= 0)))
         .collect();
     if look.is_json() {
-        let one = |((topic, partition), leader): (&Place, &Option<i32>)| json!({"topic": topic, "partition": partition, "leader": leader});
+        let one = |((topic, partition), leader): (&NamedPartition, &Option<i32>)| json!({"topic": topic, "partition": partition, "leader": leader});
         return print_json([("elected", elected.iter().map(one).collect::<Vec<_>>().into())]);
     }
     for ((topic, partition), leader) in &elected {

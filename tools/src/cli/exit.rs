@@ -1,6 +1,6 @@
 //! Exit codes: the lab's table, and the code of a broker that did not start.
 
-pub use perf::exit::{FAILED, INTERRUPTED, PRECONDITION, USAGE, Usage, sentence};
+pub use perf::exit::{FAILED, INTERRUPTED, PRECONDITION, USAGE, UsageError, sentence};
 use server::StartError;
 
 /// A cluster that is not well, as `cluster status` found: a check of its data, like others.
@@ -25,6 +25,6 @@ mod tests {
     fn a_broker_that_did_not_start_has_its_own_code() {
         let error = Err::<(), _>(StartError::Precondition("no io_uring".to_string())).context("serve");
         assert_eq!(code(&error.expect_err("an error")), PRECONDITION);
-        assert_eq!(code(&Usage::new("bad flag").into()), USAGE);
+        assert_eq!(code(&UsageError::new("bad flag").into()), USAGE);
     }
 }

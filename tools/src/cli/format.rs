@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use super::escape::escaped;
 
 /// A record and where it stands.
-pub(super) struct Envelope<'a> {
+pub(super) struct ConsumedRecord<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) record: &'a Record<'a>,
@@ -21,36 +21,37 @@ pub(super) struct Envelope<'a> {
 
 /// How bytes are written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Coding {
+pub(super) enum ByteEncoding {
     /// As they are.
     Bytes,
     Hex,
     Base64,
 }
 
-impl Coding {
+impl ByteEncoding {
     /// How rpk says it behind a verb, as in `%v{hex}`.
-    const NAMED: [(&str, Coding); 2] = [("{hex}", Coding::Hex), ("{base64}", Coding::Base64)];
+    const NAMED: [(&str, ByteEncoding); 2] =
+        [("{hex}", ByteEncoding::Hex), ("{base64}", ByteEncoding::Base64)];
 
     fn write(self, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
         match self {
-            Coding::Bytes => out.write_all(bytes),
-            Coding::Hex => bytes.iter().try_for_each(|byte| write!(out, "{byte:02x}")),
-            Coding::Base64 => out.write_all(STANDARD.encode(bytes).as_bytes()),
+            ByteEncoding::Bytes => out.write_all(bytes),
+            ByteEncoding::Hex => bytes.iter().try_for_each(|byte| write!(out, "{byte:02x}")),
+            ByteEncoding::Base64 => out.write_all(STANDARD.encode(bytes).as_bytes()),
         }
     }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Part {
+pub(super) enum TemplatePart {
     Text(Vec<u8>),
     Topic,
     Partition,
     Offset,
     Time,
-    Key(Coding),
+    Key(ByteEncoding),
     KeyBytes,
-    Value(Coding),
+    Value(ByteEncoding),
     ValueBytes,
     Headers,
 }
@@ -61,19 +62,20 @@ pub(super) enum Format {
     /// One JSON object a line.
     Json,
     /// A text with verbs.
-    Parts(Vec<Part>),
+    Parts(Vec<TemplatePart>),
 }
 
 impl FromStr for Format {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Format, String> {
-        let whole = |coding| Ok(Format::Parts(vec![Part::Value(coding), Part::Text(b"\n".to_vec())]));
+        let whole =
+            |coding| Ok(Format::Parts(vec![TemplatePart::Value(coding), TemplatePart::Text(b"\n".to_vec())]));
         match text.to_ascii_lowercase().as_str() {
             "json" => return Ok(Format::Json),
-            "text" => return whole(Coding::Bytes),
-            "hex" => return whole(Coding::Hex),
-            "base64" => return whole(Coding::Base64),
+            "text" => return whole(ByteEncoding::Bytes),
+            "hex" => return whole(ByteEncoding::Hex),
+            "base64" => return whole(ByteEncoding::Base64),
             // A word alone would be printed for each record, which nobody wants.
             word if word.len() > 2 && word.bytes().all(|b| b.is_ascii_alphabetic()) => {
                 return Err(format!(
@@ -89,15 +91,15 @@ impl FromStr for Format {
                 '\\' => Err(escaped(&mut chars)?),
                 '%' => match chars.next() {
                     Some('%') => Err(b'%'),
-                    Some('t') => Ok(Part::Topic),
-                    Some('p') => Ok(Part::Partition),
-                    Some('o') => Ok(Part::Offset),
-                    Some('T') => Ok(Part::Time),
-                    Some('k') => Ok(Part::Key(coding(&mut chars))),
-                    Some('K') => Ok(Part::KeyBytes),
-                    Some('v' | 's') => Ok(Part::Value(coding(&mut chars))),
-                    Some('V' | 'S') => Ok(Part::ValueBytes),
-                    Some('h') => Ok(Part::Headers),
+                    Some('t') => Ok(TemplatePart::Topic),
+                    Some('p') => Ok(TemplatePart::Partition),
+                    Some('o') => Ok(TemplatePart::Offset),
+                    Some('T') => Ok(TemplatePart::Time),
+                    Some('k') => Ok(TemplatePart::Key(coding(&mut chars))),
+                    Some('K') => Ok(TemplatePart::KeyBytes),
+                    Some('v' | 's') => Ok(TemplatePart::Value(coding(&mut chars))),
+                    Some('V' | 'S') => Ok(TemplatePart::ValueBytes),
+                    Some('h') => Ok(TemplatePart::Headers),
                     Some(verb) => return Err(format!("unknown placeholder %{verb}; see --help")),
                     None => return Err("trailing %: use %% for a literal percent sign".to_owned()),
                 },
@@ -110,29 +112,29 @@ impl FromStr for Format {
                 Err(byte) => plain.push(byte),
                 Ok(part) => {
                     if !plain.is_empty() {
-                        parts.push(Part::Text(std::mem::take(&mut plain)));
+                        parts.push(TemplatePart::Text(std::mem::take(&mut plain)));
                     }
                     parts.push(part);
                 }
             }
         }
         if !plain.is_empty() {
-            parts.push(Part::Text(plain));
+            parts.push(TemplatePart::Text(plain));
         }
         Ok(Format::Parts(parts))
     }
 }
 
 /// What stands behind a verb about its bytes; anything else is text.
-fn coding(rest: &mut Chars<'_>) -> Coding {
-    let found = Coding::NAMED.iter().find(|(name, _)| rest.as_str().starts_with(name));
-    let Some((name, coding)) = found else { return Coding::Bytes };
+fn coding(rest: &mut Chars<'_>) -> ByteEncoding {
+    let found = ByteEncoding::NAMED.iter().find(|(name, _)| rest.as_str().starts_with(name));
+    let Some((name, coding)) = found else { return ByteEncoding::Bytes };
     *rest = rest.as_str()[name.len()..].chars();
     *coding
 }
 
 impl Format {
-    pub(super) fn write(&self, envelope: &Envelope<'_>, out: &mut impl Write) -> io::Result<()> {
+    pub(super) fn write(&self, envelope: &ConsumedRecord<'_>, out: &mut impl Write) -> io::Result<()> {
         let record = envelope.record;
         let parts = match self {
             Format::Json => return envelope.json(out),
@@ -142,16 +144,16 @@ impl Format {
         let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |b| b.len() as i64);
         for part in parts {
             match part {
-                Part::Text(text) => out.write_all(text)?,
-                Part::Topic => out.write_all(envelope.topic.as_bytes())?,
-                Part::Partition => write!(out, "{}", envelope.partition)?,
-                Part::Offset => write!(out, "{}", record.offset)?,
-                Part::Time => write!(out, "{}", record.timestamp)?,
-                Part::Key(coding) => coding.write(record.key.unwrap_or_default(), out)?,
-                Part::KeyBytes => write!(out, "{}", size(record.key))?,
-                Part::Value(coding) => coding.write(record.value.unwrap_or_default(), out)?,
-                Part::ValueBytes => write!(out, "{}", size(record.value))?,
-                Part::Headers => {
+                TemplatePart::Text(text) => out.write_all(text)?,
+                TemplatePart::Topic => out.write_all(envelope.topic.as_bytes())?,
+                TemplatePart::Partition => write!(out, "{}", envelope.partition)?,
+                TemplatePart::Offset => write!(out, "{}", record.offset)?,
+                TemplatePart::Time => write!(out, "{}", record.timestamp)?,
+                TemplatePart::Key(coding) => coding.write(record.key.unwrap_or_default(), out)?,
+                TemplatePart::KeyBytes => write!(out, "{}", size(record.key))?,
+                TemplatePart::Value(coding) => coding.write(record.value.unwrap_or_default(), out)?,
+                TemplatePart::ValueBytes => write!(out, "{}", size(record.value))?,
+                TemplatePart::Headers => {
                     for (i, header) in record.headers.enumerate() {
                         out.write_all(if i > 0 { b"," } else { b"" })?;
                         out.write_all(header.key)?;
@@ -175,7 +177,7 @@ fn insert(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
     }
 }
 
-impl Envelope<'_> {
+impl ConsumedRecord<'_> {
     /// One line.
     pub(super) fn json(&self, out: &mut impl Write) -> io::Result<()> {
         let mut object = Map::new();
@@ -213,7 +215,7 @@ mod tests {
         let records = payload(&batch, 1_000).expect("plain");
         let record = Records::of(BatchHeader::peek(&batch).expect("a header"), &records).next();
         let record = record.expect("one").expect("sound");
-        let envelope = Envelope { topic: "orders", partition: 3, record: &record };
+        let envelope = ConsumedRecord { topic: "orders", partition: 3, record: &record };
         let mut out = Vec::new();
         match format {
             Some(format) => format.parse::<Format>().expect("a format").write(&envelope, &mut out),

@@ -8,8 +8,8 @@ use auth::scram::{Credential, ITERATIONS_MAX, ITERATIONS_MIN};
 use engine::metadata::{CredentialKey, Credentials};
 use uuid::Uuid;
 
-use super::exit::Usage;
-use super::output::{Look, print_json};
+use super::exit::UsageError;
+use super::output::{OutputFormat, print_json};
 
 /// `ringlog cluster init`
 #[derive(clap::Args, Clone, Debug)]
@@ -23,11 +23,11 @@ pub(super) struct InitArgs {
     add_scram: Vec<String>,
 }
 
-pub(super) fn run(args: &InitArgs, look: Look) -> anyhow::Result<()> {
+pub(super) fn run(args: &InitArgs, look: OutputFormat) -> anyhow::Result<()> {
     // Not a parser of clap's, whose errors would quote the password.
     let users: Option<Credentials> = args.add_scram.iter().map(|text| user(text)).collect();
     let users = users.ok_or_else(|| {
-        Usage::new(format!(
+        UsageError::new(format!(
             "expected --add-scram 'SCRAM-SHA-512=[name=NAME,password=PASSWORD]'; the optional \
              iterations= must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}"
         ))
@@ -35,8 +35,8 @@ pub(super) fn run(args: &InitArgs, look: Look) -> anyhow::Result<()> {
     let names: Vec<String> = users.keys().map(|key| key.user.clone()).collect();
     server::leave_first_users(&args.data, users).with_context(|| args.data.display().to_string())?;
     match look {
-        Look::Json => print_json([("users", names.into())]),
-        Look::Text => {
+        OutputFormat::Json => print_json([("users", names.into())]),
+        OutputFormat::Text => {
             println!("users to be created at the next broker start, unless they exist: {}", names.join(", "))
         }
     }

@@ -18,7 +18,6 @@
 //! Doc comments on clap items are the `--help` text and the source of `docs/reference/commands.md`.
 
 pub mod acl;
-mod age;
 pub mod broker;
 mod certs;
 pub mod clock;
@@ -33,8 +32,6 @@ pub mod exit;
 mod format;
 pub mod group;
 mod init;
-mod lag;
-mod moment;
 mod names;
 mod offsets;
 pub(crate) mod output;
@@ -47,10 +44,13 @@ pub mod quota;
 mod reassign;
 mod recover;
 pub mod reference;
+mod replica_lag;
 pub mod serve;
 mod settings;
 mod status;
 mod table;
+mod time_args;
+mod time_lag;
 pub mod topic;
 pub mod txn;
 pub mod user;
@@ -62,14 +62,14 @@ use std::sync::atomic::AtomicBool;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use engine::config::topic as topic_settings;
-use perf::bench::{self, Bench, Settings};
+use perf::bench::{self, Bench, BrokerSettingChecks};
 use perf::report::command::{self as report, ReportArgs};
 use perf::security::{self, secrets};
 use signal_hook::consts::SIGPIPE;
 use tracing_subscriber::EnvFilter;
 
 use crate::log::{self, LogArgs};
-use server::config::{Config, Sources};
+use server::config::{Config, ConfigSources};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -273,11 +273,13 @@ fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
 }
 
 /// What the lab asks of the settings of the broker that is in this binary.
-const SETTINGS: Settings = Settings {
+const SETTINGS: BrokerSettingChecks = BrokerSettingChecks {
     is_of_topics: |name| topic_settings::DEFS.iter().any(|def| def.name == name),
     check: |sets| {
-        let sources =
-            Sources { set: sets.iter().map(|set| secrets::as_typed(set)).collect(), ..Sources::default() };
+        let sources = ConfigSources {
+            set: sets.iter().map(|set| secrets::as_typed(set)).collect(),
+            ..ConfigSources::default()
+        };
         Config::load(&sources).map(drop).map_err(Into::into)
     },
 };
@@ -292,10 +294,10 @@ fn bench_default() -> anyhow::Result<ExitCode> {
 
 /// Which log lines are written: those that `RINGLOG_LOG` chooses, or `RUST_LOG`; `info` and above unless one of them
 /// says otherwise.
-fn log_filter() -> Result<EnvFilter, exit::Usage> {
+fn log_filter() -> Result<EnvFilter, exit::UsageError> {
     match std::env::var("RINGLOG_LOG") {
         Ok(chosen) if !chosen.is_empty() => EnvFilter::try_new(&chosen).map_err(|e| {
-            exit::Usage::new(format!(
+            exit::UsageError::new(format!(
                 "RINGLOG_LOG={chosen:?} is not a valid log filter ({e}); examples: warn or \
                  info,server=debug"
             ))

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::cluster::Cluster;
-use super::exit::Usage;
+use super::exit::UsageError;
 use super::pattern::Pattern;
 
 pub(super) type Topics = Names<false>;
@@ -37,7 +37,7 @@ impl<const GROUPS: bool> Names<GROUPS> {
     pub(super) fn among(&self, there: &[String]) -> anyhow::Result<Vec<String>> {
         let mut found: Vec<String> = Vec::new();
         for text in self.all() {
-            let pattern: Pattern = text.parse().map_err(Usage::new)?;
+            let pattern: Pattern = text.parse().map_err(UsageError::new)?;
             // Groups may be called anything: who names one that is there means it.
             if !pattern.is_open() || there.contains(text) {
                 found.push(text.clone());

@@ -5,21 +5,21 @@ use std::collections::HashMap;
 use perf::load::client::ClientError;
 use wire::ErrorCode;
 
-use super::cluster::{Place, refused};
+use super::cluster::{NamedPartition, refused};
 
 /// For each partition that was asked for: its offset, or why there is none.
 #[derive(Default)]
-pub(super) struct Offsets(HashMap<Place, Result<i64, ErrorCode>>);
+pub(super) struct Offsets(HashMap<NamedPartition, Result<i64, ErrorCode>>);
 
-impl From<HashMap<Place, Result<i64, ErrorCode>>> for Offsets {
-    fn from(told: HashMap<Place, Result<i64, ErrorCode>>) -> Offsets {
+impl From<HashMap<NamedPartition, Result<i64, ErrorCode>>> for Offsets {
+    fn from(told: HashMap<NamedPartition, Result<i64, ErrorCode>>) -> Offsets {
         Offsets(told)
     }
 }
 
 impl Offsets {
     /// A partition's offset, if its leader told it.
-    pub(super) fn known(&self, place: &Place) -> Option<i64> {
+    pub(super) fn known(&self, place: &NamedPartition) -> Option<i64> {
         self.0.get(place).copied().and_then(Result::ok)
     }
 
@@ -27,7 +27,7 @@ impl Offsets {
     ///
     /// # Errors
     /// The leader's, or UNKNOWN_TOPIC_OR_PARTITION where it told nothing.
-    pub(super) fn of(&self, place: &Place) -> Result<i64, ClientError> {
+    pub(super) fn of(&self, place: &NamedPartition) -> Result<i64, ClientError> {
         let code = match self.0.get(place) {
             Some(Ok(offset)) => return Ok(*offset),
             Some(Err(code)) => *code,

@@ -5,30 +5,30 @@ use std::io::{BufRead, IsTerminal, Write};
 use clap::ValueEnum;
 use serde_json::{Map, Value};
 
-use super::exit::Usage;
+use super::exit::UsageError;
 
 /// The version of the JSON that `--format json` prints: raised when a key goes or changes its meaning.
 const SCHEMA_VERSION: u32 = 1;
 
 /// How results look.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub(crate) enum Look {
+pub(crate) enum OutputFormat {
     /// Human-readable text
     Text,
     /// JSON with stable keys
     Json,
 }
 
-impl Look {
+impl OutputFormat {
     /// Whether programs read it.
     pub(crate) fn is_json(self) -> bool {
-        self == Look::Json
+        self == OutputFormat::Json
     }
 }
 
 /// The flag, for every command that prints results.
 #[derive(clap::Args, Clone, Copy, Debug)]
-pub(crate) struct Output {
+pub(crate) struct OutputArgs {
     /// Output format
     #[arg(
         long,
@@ -38,16 +38,16 @@ pub(crate) struct Output {
         global = true,
         help_heading = "Global"
     )]
-    format: Look,
+    format: OutputFormat,
     /// Shorthand for --format json
     #[arg(long, short = 'J', global = true, hide = true)]
     json: bool,
 }
 
-impl Output {
+impl OutputArgs {
     /// How results look, whichever way it was said.
-    pub(crate) fn look(self) -> Look {
-        if self.json { Look::Json } else { self.format }
+    pub(crate) fn look(self) -> OutputFormat {
+        if self.json { OutputFormat::Json } else { self.format }
     }
 }
 
@@ -62,7 +62,7 @@ pub(super) fn print_json<const N: usize>(fields: [(&str, Value); N]) {
 /// Asks before something is lost. `what` is what would be done, as in "delete topic orders".
 pub(super) fn confirm(what: &str) -> anyhow::Result<()> {
     if !std::io::stdin().is_terminal() {
-        return Err(Usage::new("cannot ask for confirmation without a terminal; pass --yes").into());
+        return Err(UsageError::new("cannot ask for confirmation without a terminal; pass --yes").into());
     }
     eprint!("{what}? [y/N] ");
     std::io::stderr().flush()?;

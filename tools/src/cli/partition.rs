@@ -5,13 +5,13 @@ use std::collections::HashMap;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, PartitionInfo, Place, TopicInfo};
-use super::connect::Brokers;
+use super::cluster::{Cluster, NamedPartition, PartitionInfo, TopicInfo};
+use super::connect::ConnectionArgs;
 use super::elect;
-use super::lag::Lags;
-use super::output::{Look, Output, print_json};
+use super::output::{OutputArgs, OutputFormat, print_json};
 use super::pattern::Pattern;
-use super::reassign::{Moves, moves};
+use super::reassign::{OngoingReassignment, moves};
+use super::replica_lag::ReplicaLags;
 use super::table::{table_within, terminal_columns};
 
 /// `ringlog partition`
@@ -20,9 +20,9 @@ pub struct PartitionArgs {
     #[command(subcommand)]
     command: PartitionCommand,
     #[command(flatten)]
-    brokers: Brokers,
+    brokers: ConnectionArgs,
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -50,21 +50,25 @@ pub fn run(args: &PartitionArgs) -> anyhow::Result<()> {
         anyhow::bail!("no topic matches the given names or patterns");
     }
     let moves = moves(&mut cluster)?;
-    let lags = Lags::learn(&mut cluster, &found);
+    let lags = ReplicaLags::learn(&mut cluster, &found);
     match args.output.look() {
-        Look::Json => print_json([("partitions", json_of(&found, &moves, &lags))]),
-        Look::Text => print!("{}", text_of(&found, &moves, &lags, terminal_columns())),
+        OutputFormat::Json => print_json([("partitions", json_of(&found, &moves, &lags))]),
+        OutputFormat::Text => print!("{}", text_of(&found, &moves, &lags, terminal_columns())),
     }
     Ok(())
 }
 
-fn each(topics: &[TopicInfo]) -> impl Iterator<Item = (Place, &PartitionInfo)> {
+fn each(topics: &[TopicInfo]) -> impl Iterator<Item = (NamedPartition, &PartitionInfo)> {
     topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| ((topic.name.clone(), p.index), p)))
 }
 
-fn json_of(topics: &[TopicInfo], moves: &HashMap<Place, Moves>, lags: &Lags) -> Value {
-    let one = |(place, p): (Place, &PartitionInfo)| {
-        let Moves { adding, removing } = moves.get(&place).cloned().unwrap_or_default();
+fn json_of(
+    topics: &[TopicInfo],
+    moves: &HashMap<NamedPartition, OngoingReassignment>,
+    lags: &ReplicaLags,
+) -> Value {
+    let one = |(place, p): (NamedPartition, &PartitionInfo)| {
+        let OngoingReassignment { adding, removing } = moves.get(&place).cloned().unwrap_or_default();
         let leader = Some(p.leader).filter(|node| *node >= 0);
         let object = json!({"topic": place.0, "partition": p.index, "leader": leader, "epoch": p.epoch,
             "replicas": p.replicas, "isr": p.isr, "adding": adding, "removing": removing});
@@ -74,9 +78,14 @@ fn json_of(topics: &[TopicInfo], moves: &HashMap<Place, Moves>, lags: &Lags) -> 
 }
 
 /// As a table in so many columns. A replica that lacks nothing is not named under LAG.
-fn text_of(topics: &[TopicInfo], moves: &HashMap<Place, Moves>, lags: &Lags, room: Option<usize>) -> String {
+fn text_of(
+    topics: &[TopicInfo],
+    moves: &HashMap<NamedPartition, OngoingReassignment>,
+    lags: &ReplicaLags,
+    room: Option<usize>,
+) -> String {
     let list = |nodes: &[i32]| nodes.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
-    let row = |(place, p): (Place, &PartitionInfo)| {
+    let row = |(place, p): (NamedPartition, &PartitionInfo)| {
         let leader = if p.leader < 0 { "none".to_owned() } else { p.leader.to_string() };
         let moves = moves.get(&place).cloned().unwrap_or_default();
         let comes = moves.adding.iter().map(|node| format!("+{node}"));
@@ -94,12 +103,12 @@ fn text_of(topics: &[TopicInfo], moves: &HashMap<Place, Moves>, lags: &Lags, roo
 
 #[cfg(test)]
 mod tests {
-    use perf::paint::columns;
+    use perf::color::columns;
     use uuid::Uuid;
     use wire::ErrorCode;
 
     use super::*;
-    use crate::cli::lag::Lag;
+    use crate::cli::replica_lag::ReplicaLag;
 
     #[test]
     fn a_partition_on_its_way_fits_a_terminal() {
@@ -109,9 +118,11 @@ mod tests {
         let (name, id, error) = ("orders".to_owned(), Uuid::nil(), ErrorCode::None);
         let topics = [TopicInfo { name, id, error, partitions }];
         let place = ("orders".to_owned(), 0);
-        let moves = HashMap::from([(place.clone(), Moves { adding: vec![4], removing: vec![1] })]);
-        let behind = Lag { offsets: 1_204_311, bytes: Some(1 << 30), seconds: Some(61.5) };
-        let lags = Lags(HashMap::from([((place.clone(), 4), behind), ((place, 1), Lag::default())]));
+        let moves =
+            HashMap::from([(place.clone(), OngoingReassignment { adding: vec![4], removing: vec![1] })]);
+        let behind = ReplicaLag { offsets: 1_204_311, bytes: Some(1 << 30), seconds: Some(61.5) };
+        let lags =
+            ReplicaLags(HashMap::from([((place.clone(), 4), behind), ((place, 1), ReplicaLag::default())]));
         let text = text_of(&topics, &moves, &lags, Some(80));
         let expected = "TOPIC   PARTITION  LEADER  EPOCH  REPLICAS  ISR  MOVES  LAG\n\
                         orders  0          1       7      4,2,1     1,2  +4 -1  4:1204311 2:?\n";

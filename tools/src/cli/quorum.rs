@@ -28,15 +28,15 @@ impl Cluster {
     /// The metadata quorum; `None` where there is none, as with ZooKeeper, or none is told.
     pub(super) fn quorum(&mut self) -> Result<Option<Quorum>, ClientError> {
         match ask(self.first())? {
-            Answer::Leader(quorum) => return Ok(Some(quorum)),
-            Answer::Nothing => return Ok(None),
-            Answer::NotLeader => {}
+            QuorumResponse::Leader(quorum) => return Ok(Some(quorum)),
+            QuorumResponse::Nothing => return Ok(None),
+            QuorumResponse::NotLeader => {}
         }
         let mut headless = Quorum::default();
         // Kafka's brokers pass the question on; ours answer for themselves.
         for node in self.nodes() {
             match self.node(node).and_then(ask) {
-                Ok(Answer::Leader(quorum)) => return Ok(Some(quorum)),
+                Ok(QuorumResponse::Leader(quorum)) => return Ok(Some(quorum)),
                 Ok(_) => {}
                 Err(error) if error.is_connection() => {
                     self.forget(node);
@@ -88,31 +88,31 @@ impl Cluster {
 }
 
 /// What one broker says of the quorum.
-enum Answer {
+enum QuorumResponse {
     Leader(Quorum),
     /// Another one leads it, or nobody.
     NotLeader,
     Nothing,
 }
 
-fn ask(client: &mut Client) -> Result<Answer, ClientError> {
+fn ask(client: &mut Client) -> Result<QuorumResponse, ClientError> {
     if client.versions().of(ApiKey::DescribeQuorum).is_none() {
-        return Ok(Answer::Nothing);
+        return Ok(QuorumResponse::Nothing);
     }
     let partitions = vec![describe_quorum::Partition { partition_index: 0 }];
     let topics = vec![describe_quorum::Topic { topic_name: METADATA_TOPIC, partitions }];
     let answer: describe_quorum::Response<'_> = client.call(&describe_quorum::Request { topics })?;
     let Some(told) = answer.topics.into_iter().flat_map(|topic| topic.partitions).next() else {
-        return Ok(Answer::Nothing);
+        return Ok(QuorumResponse::Nothing);
     };
     Ok(match told.error_code {
         ErrorCode::None => {
             let mut voters: Vec<i32> = told.current_voters.iter().map(|voter| voter.replica_id).collect();
             voters.sort_unstable();
             let leader = Some(told.leader_id).filter(|node| *node >= 0);
-            Answer::Leader(Quorum { leader, voters, silent: Vec::new() })
+            QuorumResponse::Leader(Quorum { leader, voters, silent: Vec::new() })
         }
-        ErrorCode::NotLeaderOrFollower => Answer::NotLeader,
-        _ => Answer::Nothing,
+        ErrorCode::NotLeaderOrFollower => QuorumResponse::NotLeader,
+        _ => QuorumResponse::Nothing,
     })
 }

@@ -11,9 +11,9 @@ use wire::alter_client_quotas::{self, Op};
 use wire::describe_client_quotas::{self, Component, MATCH_ANY, MATCH_DEFAULT, MATCH_EXACT};
 
 use super::cluster::{Cluster, granted};
-use super::connect::Brokers;
-use super::exit::Usage;
-use super::output::{Output, print_json};
+use super::connect::ConnectionArgs;
+use super::exit::UsageError;
+use super::output::{OutputArgs, print_json};
 use super::table::table;
 
 /// The types of an entity's parts.
@@ -28,9 +28,9 @@ pub struct QuotaArgs {
     #[command(subcommand)]
     command: QuotaCommand,
     #[command(flatten)]
-    brokers: Brokers,
+    brokers: ConnectionArgs,
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -39,7 +39,7 @@ enum QuotaCommand {
     #[command(visible_aliases = ["ls", "describe"])]
     List {
         #[command(flatten)]
-        whose: Whose,
+        whose: QuotaEntityArgs,
         /// Match any entity of this type
         #[arg(long, value_name = "TYPE", value_parser = TYPES)]
         any: Vec<String>,
@@ -51,7 +51,7 @@ enum QuotaCommand {
     #[command(visible_alias = "alter")]
     Set {
         #[command(flatten)]
-        whose: Whose,
+        whose: QuotaEntityArgs,
         /// Quotas to set: producer_byte_rate, consumer_byte_rate (bytes per second, such as 10MB), request_percentage,
         /// controller_mutation_rate, or connection_creation_rate for an IP address
         #[arg(value_name = "KEY=VALUE", value_parser = limit, required_unless_present_any = ["add", "delete"])]
@@ -69,7 +69,7 @@ enum QuotaCommand {
     /// Remove quotas
     Delete {
         #[command(flatten)]
-        whose: Whose,
+        whose: QuotaEntityArgs,
         /// Quotas to remove [default: all quotas of the entity]
         keys: Vec<String>,
     },
@@ -77,7 +77,7 @@ enum QuotaCommand {
 
 /// The flags that name an entity.
 #[derive(Args, Clone, Debug)]
-struct Whose {
+struct QuotaEntityArgs {
     /// Quota entity: a user
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
@@ -95,30 +95,32 @@ struct Whose {
     default: Vec<String>,
 }
 
-impl Whose {
+impl QuotaEntityArgs {
     /// Empty if no flag is given.
-    fn parts(&self) -> Result<Entity, Usage> {
+    fn parts(&self) -> Result<Entity, UsageError> {
         let named = TYPES.into_iter().zip([&self.user, &self.client_id, &self.ip].map(Option::as_deref));
         let mut parts: Vec<_> = named.filter(|(_, name)| name.is_some()).collect();
         parts.extend(self.default.iter().map(|kind| (kind.as_str(), None)));
         for pair in &self.name {
             let (kind, name) = pair
                 .split_once('=')
-                .ok_or_else(|| Usage::new("--name must be TYPE=NAME, as in user=alice"))?;
+                .ok_or_else(|| UsageError::new("--name must be TYPE=NAME, as in user=alice"))?;
             parts.push((kind, Some(name)));
         }
         let mut entity = Entity::new();
         for (kind, name) in parts {
             if entity.insert(kind.to_owned(), name.map(str::to_owned)).is_some() {
-                return Err(Usage::new(format!("entity type {kind} is specified twice")));
+                return Err(UsageError::new(format!("entity type {kind} is specified twice")));
             }
         }
         Ok(entity)
     }
 
-    fn entity(&self) -> Result<Entity, Usage> {
+    fn entity(&self) -> Result<Entity, UsageError> {
         let named = Some(self.parts()?).filter(|entity| !entity.is_empty());
-        named.ok_or_else(|| Usage::new("specify a quota entity with --user, --client-id, --ip or --default"))
+        named.ok_or_else(|| {
+            UsageError::new("specify a quota entity with --user, --client-id, --ip or --default")
+        })
     }
 }
 
@@ -146,7 +148,7 @@ pub fn run(args: &QuotaArgs) -> anyhow::Result<()> {
         }
         QuotaCommand::Set { whose, limits, add, delete, dry_run } => {
             let set = limits.iter().chain(add).cloned().collect();
-            Change { entity: whose.entity()?, set, deleted: delete.clone(), dry_run: *dry_run }
+            QuotaChange { entity: whose.entity()?, set, deleted: delete.clone(), dry_run: *dry_run }
         }
         QuotaCommand::Delete { whose, keys } => {
             let (entity, mut deleted) = (whose.entity()?, keys.clone());
@@ -156,7 +158,7 @@ pub fn run(args: &QuotaArgs) -> anyhow::Result<()> {
                 );
                 anyhow::ensure!(!deleted.is_empty(), "{} has no quota", in_words(&entity));
             }
-            Change { entity, set: BTreeMap::new(), deleted, dry_run: false }
+            QuotaChange { entity, set: BTreeMap::new(), deleted, dry_run: false }
         }
     };
     change.send(client)?;
@@ -213,14 +215,14 @@ fn in_words(entity: &Entity) -> String {
 }
 
 /// What is done to the quotas of one entity.
-struct Change {
+struct QuotaChange {
     entity: Entity,
     set: BTreeMap<String, f64>,
     deleted: Vec<String>,
     dry_run: bool,
 }
 
-impl Change {
+impl QuotaChange {
     fn send(&self, client: &mut Client) -> Result<(), ClientError> {
         let entity = self.entity.iter().map(|(kind, name)| alter_client_quotas::Entity {
             entity_type: kind.into(),
@@ -237,7 +239,7 @@ impl Change {
     }
 
     fn show(&self, is_json: bool) {
-        let Change { entity, set, deleted, dry_run } = self;
+        let QuotaChange { entity, set, deleted, dry_run } = self;
         if is_json {
             return print_json([
                 ("entity", json!(entity)),

@@ -5,23 +5,25 @@ use std::collections::{BTreeMap, HashMap};
 use perf::load::client::ClientError;
 use wire::{ApiKey, ErrorCode, alter_partition_reassignments as alter, list_partition_reassignments as list};
 
-use super::cluster::{Cluster, Place, refused};
+use super::cluster::{Cluster, NamedPartition, refused};
 
 /// How long the cluster may take, ms.
 const TIMEOUT_MS: i32 = 30_000;
 
 /// Replicas on their way: those that come, and those that go.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Moves {
+pub(super) struct OngoingReassignment {
     pub(super) adding: Vec<i32>,
     pub(super) removing: Vec<i32>,
 }
 
 /// The replicas that partitions shall have; `None` takes back what is on its way.
-pub(super) type Wanted = BTreeMap<Place, Option<Vec<i32>>>;
+pub(super) type ReassignmentTargets = BTreeMap<NamedPartition, Option<Vec<i32>>>;
 
 /// What is on its way; nothing from brokers that do not know the question.
-pub(super) fn moves(cluster: &mut Cluster) -> Result<HashMap<Place, Moves>, ClientError> {
+pub(super) fn moves(
+    cluster: &mut Cluster,
+) -> Result<HashMap<NamedPartition, OngoingReassignment>, ClientError> {
     if cluster.first().versions().of(ApiKey::ListPartitionReassignments).is_none() {
         return Ok(HashMap::new());
     }
@@ -33,7 +35,7 @@ pub(super) fn moves(cluster: &mut Cluster) -> Result<HashMap<Place, Moves>, Clie
     let mut found = HashMap::new();
     for topic in answer.topics {
         for p in topic.partitions {
-            let moves = Moves { adding: p.adding_replicas, removing: p.removing_replicas };
+            let moves = OngoingReassignment { adding: p.adding_replicas, removing: p.removing_replicas };
             found.insert((topic.name.to_string(), p.partition_index), moves);
         }
     }
@@ -44,7 +46,7 @@ pub(super) fn moves(cluster: &mut Cluster) -> Result<HashMap<Place, Moves>, Clie
 ///
 /// # Errors
 /// The first partition that the cluster refuses to move.
-pub(super) fn reassign(cluster: &mut Cluster, wanted: &Wanted) -> Result<(), ClientError> {
+pub(super) fn reassign(cluster: &mut Cluster, wanted: &ReassignmentTargets) -> Result<(), ClientError> {
     let mut topics: BTreeMap<&str, Vec<alter::Partition>> = BTreeMap::new();
     for ((topic, index), replicas) in wanted {
         let partition = alter::Partition { partition_index: *index, replicas: replicas.clone() };

@@ -6,7 +6,7 @@ use engine::base::NodeId;
 use engine::controller::QuorumRecovery;
 use server::PendingRecovery;
 
-use super::output::{Look, confirm, print_json};
+use super::output::{OutputFormat, confirm, print_json};
 
 const PROCEDURE: &str = "\
 Use this only when a majority of the voters is permanently lost.
@@ -34,15 +34,15 @@ pub(super) struct RecoverArgs {
     yes: bool,
 }
 
-pub(super) fn run(args: &RecoverArgs, look: Look) -> anyhow::Result<()> {
+pub(super) fn run(args: &RecoverArgs, look: OutputFormat) -> anyhow::Result<()> {
     let lost: Vec<NodeId> = args.lost.iter().copied().map(NodeId).collect();
     let recovery = PendingRecovery::prepare(&args.data, &lost)?;
     let plan = &recovery.plan;
     let (survivor, asks) = (plan.survivor.0, !args.dry_run && !args.yes);
     match look {
-        Look::Text => println!("{}", describe(plan)),
-        Look::Json if asks => eprintln!("{}", describe(plan)),
-        Look::Json => {}
+        OutputFormat::Text => println!("{}", describe(plan)),
+        OutputFormat::Json if asks => eprintln!("{}", describe(plan)),
+        OutputFormat::Json => {}
     }
     if asks {
         confirm(&format!("recover the cluster from broker {survivor}"))?;
@@ -51,7 +51,7 @@ pub(super) fn run(args: &RecoverArgs, look: Look) -> anyhow::Result<()> {
         recovery.apply()?;
     }
     match look {
-        Look::Json => print_json([
+        OutputFormat::Json => print_json([
             ("broker", survivor.into()),
             ("term", plan.last.term.into()),
             ("index", plan.last.index.into()),
@@ -61,8 +61,8 @@ pub(super) fn run(args: &RecoverArgs, look: Look) -> anyhow::Result<()> {
             ("without_replica", plan.without_replica.clone().into()),
             ("recovered", (!args.dry_run).into()),
         ]),
-        Look::Text if args.dry_run => println!("Nothing was changed."),
-        Look::Text => {
+        OutputFormat::Text if args.dry_run => println!("Nothing was changed."),
+        OutputFormat::Text => {
             println!("Recovered. Start broker {survivor}, then the other survivors and the replacements.")
         }
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use perf::security::secrets::as_typed;
 use rustix::process::{Signal, getpid, kill_process};
-use server::config::{Config, Sources};
+use server::config::{Config, ConfigSources};
 
 use super::settings;
 
@@ -68,11 +68,11 @@ pub(super) fn join(args: &JoinArgs) -> anyhow::Result<()> {
 
 impl ServeArgs {
     /// Where settings come from.
-    fn sources(&self, env: Vec<(String, String)>) -> Sources {
+    fn sources(&self, env: Vec<(String, String)>) -> ConfigSources {
         let data = self.data.as_ref().map(|dir| dir.to_string_lossy().into_owned());
         let given = [("log.dirs", &data), ("listeners", &self.listen), ("server.cores", &self.cores)];
         let flags = given.into_iter().filter_map(|(name, value)| Some((name.to_string(), value.clone()?)));
-        Sources {
+        ConfigSources {
             file: self.config.clone(),
             set: self.set.iter().map(|set| as_typed(set)).collect(),
             env,
@@ -110,7 +110,7 @@ fn stop_at_eof() {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
-    use server::cores::Cores;
+    use server::cores::CpuSelection;
 
     use super::*;
 
@@ -128,6 +128,6 @@ mod tests {
         let config = Config::load(&args.sources(Vec::new())).expect("sound settings");
         assert_eq!(config.broker.data_dir, "/d");
         assert_eq!(config.broker.listeners[0].port, 0);
-        assert_eq!(config.cores, Cores::These(vec![0]));
+        assert_eq!(config.cores, CpuSelection::These(vec![0]));
     }
 }

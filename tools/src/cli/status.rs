@@ -3,22 +3,22 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write;
 
+use perf::color::{VerdictStyle, paint};
 use perf::load::client::ClientError;
-use perf::paint::{Verdict, paint};
 use serde_json::{Value, json};
 
-use super::cluster::{BrokerInfo, Cluster, PartitionInfo, Place, TopicInfo};
-use super::lag::Lags;
+use super::cluster::{BrokerInfo, Cluster, NamedPartition, PartitionInfo, TopicInfo};
 use super::output::print_json;
 use super::quorum::Quorum;
-use super::reassign::{Moves, moves};
+use super::reassign::{OngoingReassignment, moves};
+use super::replica_lag::ReplicaLags;
 use super::table::{counted, folded, table_within};
 
 /// Partitions that are named for people; programs get all of them.
 const ROWS_MAX: usize = 20;
 
 /// All that is known of a cluster at one moment.
-pub(super) struct Status {
+pub(super) struct ClusterStatus {
     id: Option<String>,
     /// As metadata has it; −1 for none.
     controller: i32,
@@ -28,18 +28,18 @@ pub(super) struct Status {
     quorum: Option<Quorum>,
     topics: Vec<TopicInfo>,
     /// Replicas on their way to other brokers: nobody misses those that are yet to come.
-    moves: HashMap<Place, Moves>,
-    lags: Lags,
+    moves: HashMap<NamedPartition, OngoingReassignment>,
+    lags: ReplicaLags,
     /// Of the brokers that tell.
     leads_by_core: BTreeMap<i32, Vec<i32>>,
 }
 
 /// A partition that lacks something.
-type Unwell<'a> = (&'a TopicInfo, &'a PartitionInfo);
+type PartitionRef<'a> = (&'a TopicInfo, &'a PartitionInfo);
 
-impl Status {
+impl ClusterStatus {
     /// Asks the brokers.
-    pub(super) fn learn(cluster: &mut Cluster) -> Result<Status, ClientError> {
+    pub(super) fn learn(cluster: &mut Cluster) -> Result<ClusterStatus, ClientError> {
         let topics = cluster.topics(None)?;
         let mut out_of_reach = cluster.out_of_reach(&topics)?;
         let quorum = cluster.quorum()?;
@@ -48,29 +48,39 @@ impl Status {
         out_of_reach.extend(silent.map(|node| (*node, members.remove(node))));
         // A cluster that keeps its moves from this user still has a status.
         let moves = moves(cluster).unwrap_or_default();
-        let (lags, leads_by_core) = (Lags::default(), cluster.leads_by_core()?);
-        Ok(Status { id, controller, members, out_of_reach, quorum, topics, moves, lags, leads_by_core })
+        let (lags, leads_by_core) = (ReplicaLags::default(), cluster.leads_by_core()?);
+        Ok(ClusterStatus {
+            id,
+            controller,
+            members,
+            out_of_reach,
+            quorum,
+            topics,
+            moves,
+            lags,
+            leads_by_core,
+        })
     }
 
     /// Asks how far replicas are behind too, where any is.
-    pub(super) fn with_lags(self, cluster: &mut Cluster) -> Status {
+    pub(super) fn with_lags(self, cluster: &mut Cluster) -> ClusterStatus {
         // A broker that stands still is listed until it is fenced, and nobody shall wait for it then.
         if self.is_headless() || self.under_replicated().is_empty() {
             return self;
         }
-        Status { lags: Lags::learn(cluster, &self.topics), ..self }
+        ClusterStatus { lags: ReplicaLags::learn(cluster, &self.topics), ..self }
     }
 
-    fn partitions(&self) -> impl Iterator<Item = Unwell<'_>> {
+    fn partitions(&self) -> impl Iterator<Item = PartitionRef<'_>> {
         self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
     }
 
-    fn leaderless(&self) -> Vec<Unwell<'_>> {
+    fn leaderless(&self) -> Vec<PartitionRef<'_>> {
         self.partitions().filter(|(_, p)| p.leader < 0).collect()
     }
 
-    fn under_replicated(&self) -> Vec<Unwell<'_>> {
-        let lacks = |(t, p): &Unwell<'_>| {
+    fn under_replicated(&self) -> Vec<PartitionRef<'_>> {
+        let lacks = |(t, p): &PartitionRef<'_>| {
             let adding = self.moves.get(&(t.name.clone(), p.index)).map_or(0, |moves| moves.adding.len());
             p.isr.len() < p.replicas.len().saturating_sub(adding)
         };
@@ -78,7 +88,7 @@ impl Status {
     }
 
     /// Those without a leader first.
-    fn unwell(&self) -> Vec<Unwell<'_>> {
+    fn unwell(&self) -> Vec<PartitionRef<'_>> {
         let behind = self.under_replicated().into_iter().filter(|(_, p)| p.leader >= 0);
         self.leaderless().into_iter().chain(behind).collect()
     }
@@ -122,10 +132,10 @@ impl Status {
 
     /// Prints everything as one object.
     pub(super) fn print_json(&self) {
-        let names = |which: Vec<Unwell<'_>>| -> Value {
+        let names = |which: Vec<PartitionRef<'_>>| -> Value {
             which.iter().map(|(t, p)| format!("{}/{}", t.name, p.index)).collect::<Vec<_>>().into()
         };
-        let one = |(t, p): &Unwell<'_>| {
+        let one = |(t, p): &PartitionRef<'_>| {
             let leader = Some(p.leader).filter(|node| *node >= 0);
             let object = json!({"topic": t.name, "partition": p.index, "leader": leader, "replicas": p.replicas,
                 "isr": p.isr});
@@ -157,7 +167,7 @@ impl Status {
             _ => "",
         };
         let there = self.members.iter().map(|(node, b)| (*node, Some(b), role(*node).to_owned()));
-        let away = |(node, b): (&i32, _)| (*node, b, paint(Verdict::Bad, "unreachable"));
+        let away = |(node, b): (&i32, _)| (*node, b, paint(VerdictStyle::Bad, "unreachable"));
         let all = there.chain(self.out_of_reach.iter().map(|(node, b)| (node, b.as_ref())).map(away));
         let mut rows: Vec<(i32, Vec<String>)> = all
             .map(|(node, broker, role)| {
@@ -186,7 +196,7 @@ impl Status {
                 say(format!("metadata: active controller {leader}, voters {}", list(voters)));
             }
             Some(_) => {
-                let headless = paint(Verdict::Bad, "no active controller is reachable");
+                let headless = paint(VerdictStyle::Bad, "no active controller is reachable");
                 say(format!("metadata: {headless}; this status may be stale"));
                 say("if most voters are permanently lost, see `ringlog cluster recover --help`".to_owned());
             }
@@ -201,18 +211,18 @@ impl Status {
             (self.leaderless().len(), self.under_replicated().len(), self.unwell());
         if unwell.is_empty() {
             if self.is_well() {
-                let well = paint(Verdict::Good, "healthy");
+                let well = paint(VerdictStyle::Good, "healthy");
                 say(format!("{well}: every partition has a leader and a full ISR"));
             }
             return out;
         }
         if leaderless > 0 {
-            say(format!("{} without a leader", paint(Verdict::Bad, leaderless)));
+            say(format!("{} without a leader", paint(VerdictStyle::Bad, leaderless)));
         }
         if behind > 0 {
-            say(format!("{} under-replicated", paint(Verdict::Doubtful, behind)));
+            say(format!("{} under-replicated", paint(VerdictStyle::Doubtful, behind)));
         }
-        let row = |(t, p): &Unwell<'_>| {
+        let row = |(t, p): &PartitionRef<'_>| {
             let leader = if p.leader < 0 { "none".to_owned() } else { p.leader.to_string() };
             let behind = self.lags.text(&(t.name.clone(), p.index), p);
             vec![t.name.clone(), p.index.to_string(), leader, list(&p.replicas), list(&p.isr), behind]
@@ -232,19 +242,19 @@ fn list(nodes: &[i32]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use perf::paint::columns;
+    use perf::color::columns;
     use uuid::Uuid;
     use wire::ErrorCode;
 
     use super::*;
-    use crate::cli::lag::Lag;
+    use crate::cli::replica_lag::ReplicaLag;
 
     fn broker(port: i32) -> BrokerInfo {
         BrokerInfo { host: "broker.example".to_owned(), port, rack: None }
     }
 
     /// Three brokers, the third of which is there or not, and a topic of partitions with these leaders and in-sync replicas.
-    fn status(is_whole: bool, partitions: &[(i32, &[i32])]) -> Status {
+    fn status(is_whole: bool, partitions: &[(i32, &[i32])]) -> ClusterStatus {
         let mut members: BTreeMap<i32, BrokerInfo> =
             (1..=3).map(|node| (node, broker(9090 + node))).collect();
         let third = if is_whole { None } else { members.remove(&3) };
@@ -258,7 +268,7 @@ mod tests {
         let partitions = (0..).zip(partitions).map(partition).collect();
         let topic =
             TopicInfo { name: "orders".to_owned(), id: Uuid::nil(), error: ErrorCode::None, partitions };
-        Status {
+        ClusterStatus {
             id: Some("its-id".to_owned()),
             controller: 1,
             members,
@@ -266,7 +276,7 @@ mod tests {
             quorum: Some(Quorum { leader: Some(2), voters: vec![1, 2, 3], silent: Vec::new() }),
             topics: vec![topic],
             moves: HashMap::new(),
-            lags: Lags::default(),
+            lags: ReplicaLags::default(),
             leads_by_core: [(1, vec![1, 0]), (2, vec![1])].into(),
         }
     }
@@ -289,7 +299,7 @@ mod tests {
     #[test]
     fn what_is_missing_is_named_and_the_worst_first() {
         let mut status = status(false, &[(1, &[1, 2]), (-1, &[3]), (2, &[2, 1, 3])]);
-        let lag = Lag { offsets: 9, bytes: Some(3 << 20), seconds: Some(12.4) };
+        let lag = ReplicaLag { offsets: 9, bytes: Some(3 << 20), seconds: Some(12.4) };
         status.lags.0.insert((("orders".to_owned(), 0), 3), lag);
         let text = status.text(Some(80));
         assert!(!status.is_well() && text.lines().all(|line| columns(line) <= 80), "{text}");

@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 
 use terminal_size::{Width, terminal_size_of};
 
-use perf::paint::columns;
+use perf::color::columns;
 
 /// Between two columns.
 const GAP: usize = 2;

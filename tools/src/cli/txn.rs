@@ -13,9 +13,9 @@ use wire::{
 };
 
 use super::cluster::{Cluster, refused, until_ready};
-use super::connect::Brokers;
-use super::exit::Usage;
-use super::output::{Output, confirm, print_json};
+use super::connect::ConnectionArgs;
+use super::exit::UsageError;
+use super::output::{OutputArgs, confirm, print_json};
 use super::pattern::Pattern;
 use super::table::table;
 
@@ -31,9 +31,9 @@ pub struct TxnArgs {
     #[command(subcommand)]
     command: TxnCommand,
     #[command(flatten)]
-    brokers: Brokers,
+    brokers: ConnectionArgs,
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -94,14 +94,14 @@ pub fn run(args: &TxnArgs) -> anyhow::Result<()> {
             let mut found = list(&mut cluster, state)?;
             found.retain(|id, _| ids.is_empty() || ids.iter().any(|pattern| pattern.takes(id)));
             if is_json {
-                let one = |(id, (producer, state, coordinator)): (&String, &Listed)| {
+                let one = |(id, (producer, state, coordinator)): (&String, &TransactionListing)| {
                     json!({"transactional_id": id, "state": state, "producer_id": producer,
                         "coordinator": coordinator})
                 };
                 let transactions: Vec<_> = found.iter().map(one).collect();
                 print_json([("transactions", transactions.into())]);
             } else {
-                let row = |(id, (producer, state, coordinator)): (&String, &Listed)| {
+                let row = |(id, (producer, state, coordinator)): (&String, &TransactionListing)| {
                     vec![id.clone(), state.clone(), producer.to_string(), coordinator.to_string()]
                 };
                 let rows: Vec<_> = found.iter().map(row).collect();
@@ -121,10 +121,16 @@ pub fn run(args: &TxnArgs) -> anyhow::Result<()> {
         TxnCommand::Hanging { topics, older_than } => {
             let found = hanging(&mut cluster, topics, i64::from(*older_than) * 1000)?;
             if is_json {
-                print_json([("hanging", found.iter().map(Hanging::as_json).collect::<Vec<_>>().into())]);
+                print_json([(
+                    "hanging",
+                    found.iter().map(HangingTransaction::as_json).collect::<Vec<_>>().into(),
+                )]);
             } else {
                 let heads = ["TOPIC", "PARTITION", "PRODUCER", "EPOCH", "START OFFSET", "LAST RECORD MS"];
-                print!("{}", table(&heads, &found.iter().map(Hanging::as_row).collect::<Vec<_>>()));
+                print!(
+                    "{}",
+                    table(&heads, &found.iter().map(HangingTransaction::as_row).collect::<Vec<_>>())
+                );
             }
         }
         TxnCommand::Abort { id, producer_id, topic, partition, yes } => {
@@ -134,7 +140,7 @@ pub fn run(args: &TxnArgs) -> anyhow::Result<()> {
                     format!("abort the open transaction of producer {producer} in {topic}/{partition}")
                 }
                 _ => {
-                    return Err(Usage::new(
+                    return Err(UsageError::new(
                         "specify a transactional ID, or all of --producer-id, --topic and --partition",
                     )
                     .into());
@@ -161,10 +167,10 @@ pub fn run(args: &TxnArgs) -> anyhow::Result<()> {
 }
 
 /// Producer, state, coordinator.
-type Listed = (i64, String, i32);
+type TransactionListing = (i64, String, i32);
 
 /// Every broker lists the ids that it coordinates.
-fn list(cluster: &mut Cluster, states: &[String]) -> anyhow::Result<BTreeMap<String, Listed>> {
+fn list(cluster: &mut Cluster, states: &[String]) -> anyhow::Result<BTreeMap<String, TransactionListing>> {
     let mut found = BTreeMap::new();
     for node in cluster.nodes() {
         let (code, (unknown, listed)) = until_ready(|| {
@@ -183,7 +189,7 @@ fn list(cluster: &mut Cluster, states: &[String]) -> anyhow::Result<BTreeMap<Str
             return Err(refused(format!("list the transactions of broker {node}"), code, None).into());
         }
         if let Some(unknown) = unknown.first() {
-            return Err(Usage::new(format!("unknown transaction state {unknown:?}")).into());
+            return Err(UsageError::new(format!("unknown transaction state {unknown:?}")).into());
         }
         found.extend(listed);
     }
@@ -191,7 +197,7 @@ fn list(cluster: &mut Cluster, states: &[String]) -> anyhow::Result<BTreeMap<Str
 }
 
 /// A transaction in full.
-struct Described {
+struct TransactionDescription {
     id: String,
     state: String,
     producer: i64,
@@ -201,14 +207,14 @@ struct Described {
     topics: Vec<(String, Vec<i32>)>,
 }
 
-fn describe(cluster: &mut Cluster, id: &str) -> Result<Described, ClientError> {
+fn describe(cluster: &mut Cluster, id: &str) -> Result<TransactionDescription, ClientError> {
     let node = cluster.coordinator_of(id, find_coordinator::KEY_TRANSACTION)?;
     let (code, found) = until_ready(|| {
         let request = describe_transactions::Request { transactional_ids: vec![id] };
         let answer: describe_transactions::Response<'_> = cluster.node(node)?.call(&request)?;
         let told = answer.transaction_states.into_iter().next().unwrap_or_default();
         let topics = told.topics.into_iter().map(|t| (t.topic.into_owned(), t.partitions));
-        let described = Described {
+        let described = TransactionDescription {
             id: id.to_owned(),
             state: told.transaction_state.into_owned(),
             producer: told.producer_id,
@@ -226,14 +232,14 @@ fn describe(cluster: &mut Cluster, id: &str) -> Result<Described, ClientError> {
     }
 }
 
-impl Described {
+impl TransactionDescription {
     /// When it began, ms since the epoch; none without one.
     fn since(&self) -> Option<i64> {
         (self.started_ms >= 0 && !self.topics.is_empty()).then_some(self.started_ms)
     }
 }
 
-fn as_json(found: &Described) -> serde_json::Value {
+fn as_json(found: &TransactionDescription) -> serde_json::Value {
     let topics: serde_json::Map<_, _> =
         found.topics.iter().map(|(topic, list)| (topic.clone(), list.clone().into())).collect();
     json!({"transactional_id": found.id, "state": found.state, "producer_id": found.producer,
@@ -241,7 +247,7 @@ fn as_json(found: &Described) -> serde_json::Value {
         "partitions": topics})
 }
 
-fn as_row(found: &Described) -> Vec<String> {
+fn as_row(found: &TransactionDescription) -> Vec<String> {
     let topic = |(topic, list): &(String, Vec<i32>)| {
         format!("{topic}:{}", list.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
     };
@@ -257,13 +263,13 @@ fn as_row(found: &Described) -> Vec<String> {
 }
 
 /// A transaction that is open in a partition, and that no coordinator knows.
-struct Hanging {
+struct HangingTransaction {
     topic: String,
     partition: i32,
     producer: ProducerState,
 }
 
-impl Hanging {
+impl HangingTransaction {
     fn as_json(&self) -> serde_json::Value {
         let ProducerState { producer_id, producer_epoch, last_timestamp, current_txn_start_offset, .. } =
             &self.producer;
@@ -287,7 +293,11 @@ impl Hanging {
 }
 
 /// What is open in the partitions of some topics, was last written to so long ago, and is part of no transaction (KIP-664).
-fn hanging(cluster: &mut Cluster, topics: &[Pattern], older_ms: i64) -> anyhow::Result<Vec<Hanging>> {
+fn hanging(
+    cluster: &mut Cluster,
+    topics: &[Pattern],
+    older_ms: i64,
+) -> anyhow::Result<Vec<HangingTransaction>> {
     let now_ms = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
     let mut found = Vec::new();
     for topic in cluster.topics(None)? {
@@ -303,7 +313,11 @@ fn hanging(cluster: &mut Cluster, topics: &[Pattern], older_ms: i64) -> anyhow::
                 producer.current_txn_start_offset >= 0 && now_ms - producer.last_timestamp >= older_ms
             });
             let (topic, partition) = (&topic.name, place.index);
-            found.extend(open.map(|producer| Hanging { topic: topic.clone(), partition, producer }));
+            found.extend(open.map(|producer| HangingTransaction {
+                topic: topic.clone(),
+                partition,
+                producer,
+            }));
         }
     }
     if found.is_empty() {
@@ -315,7 +329,7 @@ fn hanging(cluster: &mut Cluster, topics: &[Pattern], older_ms: i64) -> anyhow::
             known.insert(producer, describe(cluster, &id)?.topics);
         }
     }
-    let is_known = |one: &Hanging| {
+    let is_known = |one: &HangingTransaction| {
         let topics = known.get(&one.producer.producer_id).into_iter().flatten();
         topics.into_iter().any(|(topic, list)| *topic == one.topic && list.contains(&one.partition))
     };
@@ -346,7 +360,7 @@ fn fence(cluster: &mut Cluster, id: &str) -> Result<(), ClientError> {
 fn end_hanging(cluster: &mut Cluster, producer: i64, topic: &str, partition: i32) -> anyhow::Result<()> {
     let known = cluster.existing(&[topic.to_owned()])?.remove(0);
     let Some(place) = known.partitions.iter().find(|p| p.index == partition) else {
-        return Err(Usage::no_partition(topic, known.partitions.len(), partition).into());
+        return Err(UsageError::no_partition(topic, known.partitions.len(), partition).into());
     };
     let client = cluster.node(place.leader)?;
     let (epoch, coordinator_epoch) = {

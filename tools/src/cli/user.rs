@@ -14,9 +14,9 @@ use wire::alter_user_scram_credentials::{self, Deletion, Upsertion};
 use wire::{ErrorCode, describe_user_scram_credentials};
 
 use super::cluster::{Cluster, granted};
-use super::connect::Brokers;
-use super::exit::Usage;
-use super::output::{Output, confirm, print_json};
+use super::connect::ConnectionArgs;
+use super::exit::UsageError;
+use super::output::{OutputArgs, confirm, print_json};
 use super::pattern::Pattern;
 use super::table::table;
 
@@ -29,9 +29,9 @@ pub struct UserArgs {
     #[command(subcommand)]
     command: UserCommand,
     #[command(flatten)]
-    brokers: Brokers,
+    brokers: ConnectionArgs,
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -190,7 +190,7 @@ impl NewPassword {
             terminal.write_str(prompt).and_then(|()| terminal.read_secure_line())
         };
         let password = match &self.password {
-            Some(given) => secrets::resolve(given).map_err(Usage::because)?,
+            Some(given) => secrets::resolve(given).map_err(UsageError::because)?,
             None if std::io::stdin().is_terminal() => {
                 let typed = ask(&format!("password for {}: ", self.name))?;
                 ensure!(
@@ -203,7 +203,7 @@ impl NewPassword {
         };
         ensure!(
             !password.is_empty(),
-            Usage::new("the password is empty; pass it on standard input or with --password")
+            UsageError::new("the password is empty; pass it on standard input or with --password")
         );
         Ok(password)
     }

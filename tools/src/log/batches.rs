@@ -7,9 +7,9 @@ use engine::log::scan::flaw;
 use engine::record::{BatchHeader, HEADER_BYTES, crc_matches};
 
 /// What stands at a position of a segment.
-pub(super) enum Next {
+pub(super) enum SegmentItem {
     /// A whole batch; its checksum may still fail.
-    Batch(Stored),
+    Batch(StoredBatch),
     /// The bytes end exactly here.
     End,
     /// Only zeroes up to the end: space that is allocated and not used.
@@ -19,14 +19,14 @@ pub(super) enum Next {
 }
 
 /// One batch as it is stored.
-pub(super) struct Stored {
+pub(super) struct StoredBatch {
     /// Where it begins.
     pub(super) position: u64,
     /// All of it.
     pub(super) bytes: Vec<u8>,
 }
 
-impl Stored {
+impl StoredBatch {
     pub(super) fn header(&self) -> &BatchHeader {
         BatchHeader::peek(&self.bytes).expect("read with its header")
     }
@@ -37,17 +37,17 @@ impl Stored {
 }
 
 /// A walk over a segment's bytes.
-pub(super) struct Batches<R> {
+pub(super) struct BatchScanner<R> {
     from: R,
     position: u64,
     end: u64,
     least: Offset,
 }
 
-impl<R: Read> Batches<R> {
+impl<R: Read> BatchScanner<R> {
     /// Walks `end` bytes of a segment that begins at `base`.
-    pub(super) fn new(from: R, end: u64, base: Offset) -> Batches<R> {
-        Batches { from, position: 0, end, least: base }
+    pub(super) fn new(from: R, end: u64, base: Offset) -> BatchScanner<R> {
+        BatchScanner { from, position: 0, end, least: base }
     }
 
     /// Where the next batch begins.
@@ -61,10 +61,10 @@ impl<R: Read> Batches<R> {
     }
 
     /// The next batch. After anything else the walk is over.
-    pub(super) fn next(&mut self) -> io::Result<Next> {
+    pub(super) fn next(&mut self) -> io::Result<SegmentItem> {
         let left = self.end - self.position;
         if left == 0 {
-            return Ok(Next::End);
+            return Ok(SegmentItem::End);
         }
         let mut bytes = Vec::with_capacity(HEADER_BYTES);
         self.read_up_to(left.min(HEADER_BYTES as u64), &mut bytes)?;
@@ -72,28 +72,28 @@ impl<R: Read> Batches<R> {
             return self.only_zeroes(left - bytes.len() as u64);
         }
         let Some(header) = BatchHeader::peek(&bytes) else {
-            return Ok(Next::Broken("incomplete batch header"));
+            return Ok(SegmentItem::Broken("incomplete batch header"));
         };
         if let Some(what) = flaw(header, left, self.least) {
-            return Ok(Next::Broken(what));
+            return Ok(SegmentItem::Broken(what));
         }
         let (total, next) = (header.total_bytes().unwrap_or(HEADER_BYTES), header.next_offset());
         // Grows as bytes arrive, so that a length that lies costs no memory.
         self.read_up_to((total - HEADER_BYTES) as u64, &mut bytes)?;
         if bytes.len() < total {
-            return Ok(Next::Broken("the file ends inside a batch"));
+            return Ok(SegmentItem::Broken("the file ends inside a batch"));
         }
         let position = self.position;
         self.position += total as u64;
         self.least = next;
-        Ok(Next::Batch(Stored { position, bytes }))
+        Ok(SegmentItem::Batch(StoredBatch { position, bytes }))
     }
 
     fn read_up_to(&mut self, n: u64, into: &mut Vec<u8>) -> io::Result<()> {
         (&mut self.from).take(n).read_to_end(into).map(|_| ())
     }
 
-    fn only_zeroes(&mut self, mut left: u64) -> io::Result<Next> {
+    fn only_zeroes(&mut self, mut left: u64) -> io::Result<SegmentItem> {
         let mut block = vec![0; 64 * 1024];
         while left > 0 {
             let want = left.min(block.len() as u64) as usize;
@@ -102,10 +102,10 @@ impl<R: Read> Batches<R> {
                 break;
             }
             if block[..got].iter().any(|&b| b != 0) {
-                return Ok(Next::Broken("zeroes instead of a batch header, followed by more data"));
+                return Ok(SegmentItem::Broken("zeroes instead of a batch header, followed by more data"));
             }
             left -= got as u64;
         }
-        Ok(Next::Unused)
+        Ok(SegmentItem::Unused)
     }
 }

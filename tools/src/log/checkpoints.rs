@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use engine::shard::{Checkpoint, CheckpointCoverage, CheckpointDecodeError};
 
 use super::dump::read_small;
-use super::lines::Lines;
+use super::lines::LinePrinter;
 use super::verify::Report;
 
 /// The checkpoints of a core.
@@ -50,7 +50,7 @@ impl Checkpoints {
     /// Says what is wrong with those that do not verify. One is passed over in favour of the other, and the
     /// only one there ever was is torn: what it should have held is in the journal still, which is checked on
     /// its own. Without any, nothing says what the segments hold.
-    pub(super) fn tell<W: Write>(&self, report: &mut Report, out: &mut Lines<W>) -> anyhow::Result<()> {
+    pub(super) fn tell<W: Write>(&self, report: &mut Report, out: &mut LinePrinter<W>) -> anyhow::Result<()> {
         for (path, flaw) in &self.broken {
             let file = path.display().to_string();
             let lost =

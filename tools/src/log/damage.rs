@@ -13,7 +13,7 @@ use perf::security::SecurityArgs;
 use serde_json::Value;
 
 use super::checkpoints::Checkpoints;
-use super::lines::Lines;
+use super::lines::LinePrinter;
 use super::verify::Report;
 use super::verify::data_dir::{core_dirs, image};
 
@@ -31,7 +31,7 @@ pub(super) struct DamageArgs {
 }
 
 /// Lists it; returns how many damages there are.
-pub(super) fn damage<W: Write>(args: &DamageArgs, out: &mut Lines<W>) -> anyhow::Result<u64> {
+pub(super) fn damage<W: Write>(args: &DamageArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
     let damages = match (&args.admin, &args.path) {
         (Some(admin), _) => ask(admin, &args.security, out)?,
         (None, Some(path)) => read(path, out)?,
@@ -42,7 +42,7 @@ pub(super) fn damage<W: Write>(args: &DamageArgs, out: &mut Lines<W>) -> anyhow:
     Ok(damages)
 }
 
-fn read<W: Write>(root: &Path, out: &mut Lines<W>) -> anyhow::Result<u64> {
+fn read<W: Write>(root: &Path, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
     let cores = core_dirs(root)
         .with_context(|| format!("{} is not an initialized data directory", root.display()))?;
     let mut unread = Report::default();
@@ -88,7 +88,7 @@ fn read<W: Write>(root: &Path, out: &mut Lines<W>) -> anyhow::Result<u64> {
 }
 
 /// The lines of a running broker's `/damage`, as they are or for people.
-fn ask<W: Write>(admin: &str, security: &SecurityArgs, out: &mut Lines<W>) -> anyhow::Result<u64> {
+fn ask<W: Write>(admin: &str, security: &SecurityArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
     let body = perf::admin::ask(admin, security, "GET", "/damage")?;
     let mut damages = 0;
     for line in body.lines() {

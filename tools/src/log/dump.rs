@@ -15,10 +15,10 @@ use engine::shard::Checkpoint;
 use serde_json::Value;
 
 use super::DumpArgs;
-use super::batches::{Batches, Next, Stored};
+use super::batches::{BatchScanner, SegmentItem, StoredBatch};
 use super::indexes::entries;
-use super::journals::{Found, Journal};
-use super::lines::{Lines, text_or_hex};
+use super::journals::{Journal, JournalContents};
+use super::lines::{LinePrinter, text_or_hex};
 
 /// No batch is inflated to more, in bytes.
 const INFLATE_BYTES_MAX: usize = 256 << 20;
@@ -27,7 +27,7 @@ const INFLATE_BYTES_MAX: usize = 256 << 20;
 const SMALL_FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// Shows every file; returns how many damages were met.
-pub(super) fn dump<W: Write>(args: &DumpArgs, out: &mut Lines<W>) -> anyhow::Result<u64> {
+pub(super) fn dump<W: Write>(args: &DumpArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
     let mut damages = 0;
     for path in &args.paths {
         for file in files(path)? {
@@ -60,7 +60,7 @@ pub(super) fn read_small(path: &Path) -> anyhow::Result<Vec<u8>> {
     Ok(fs::read(path)?)
 }
 
-fn dump_file<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -> anyhow::Result<u64> {
+fn dump_file<W: Write>(path: &Path, args: &DumpArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
     let name = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
     out.line("file", "Dumping", &[("file", path.display().to_string().into())])?;
     match SegmentFile::parse(&name) {
@@ -112,7 +112,11 @@ fn dump_file<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -> anyh
     }
 }
 
-fn broken<W: Write>(path: &Path, error: &dyn std::fmt::Display, out: &mut Lines<W>) -> anyhow::Result<u64> {
+fn broken<W: Write>(
+    path: &Path,
+    error: &dyn std::fmt::Display,
+    out: &mut LinePrinter<W>,
+) -> anyhow::Result<u64> {
     out.damage(&path.display().to_string(), None, &error.to_string())?;
     Ok(1)
 }
@@ -121,18 +125,18 @@ fn dump_segment<W: Write>(
     path: &Path,
     base: Offset,
     args: &DumpArgs,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<u64> {
     let file = File::open(path)?;
     let bytes = file.metadata()?.len();
     out.line("segment", "Log", &[("startingOffset", base.0.into()), ("bytes", bytes.into())])?;
-    let mut batches = Batches::new(BufReader::with_capacity(1 << 20, file), bytes, base);
+    let mut batches = BatchScanner::new(BufReader::with_capacity(1 << 20, file), bytes, base);
     let mut damages = 0;
     loop {
         match batches.next()? {
-            Next::Batch(batch) => damages += dump_batch(&batch, args, out)?,
-            Next::End => return Ok(damages),
-            Next::Unused => {
+            SegmentItem::Batch(batch) => damages += dump_batch(&batch, args, out)?,
+            SegmentItem::End => return Ok(damages),
+            SegmentItem::Unused => {
                 let unused = bytes - batches.position();
                 out.line(
                     "unused",
@@ -141,7 +145,7 @@ fn dump_segment<W: Write>(
                 )?;
                 return Ok(damages);
             }
-            Next::Broken(what) => {
+            SegmentItem::Broken(what) => {
                 out.damage(&path.display().to_string(), Some(batches.position()), what)?;
                 return Ok(damages + 1);
             }
@@ -151,9 +155,9 @@ fn dump_segment<W: Write>(
 
 /// One batch, in the words of `kafka-dump-log`.
 pub(super) fn dump_batch<W: Write>(
-    batch: &Stored,
+    batch: &StoredBatch,
     args: &DumpArgs,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<u64> {
     let header = batch.header();
     let attributes = header.attributes();
@@ -193,7 +197,11 @@ pub(super) fn dump_batch<W: Write>(
     Ok(damages)
 }
 
-fn dump_records<W: Write>(batch: &Stored, args: &DumpArgs, out: &mut Lines<W>) -> anyhow::Result<u64> {
+fn dump_records<W: Write>(
+    batch: &StoredBatch,
+    args: &DumpArgs,
+    out: &mut LinePrinter<W>,
+) -> anyhow::Result<u64> {
     let header = batch.header();
     let records = match payload(&batch.bytes, INFLATE_BYTES_MAX) {
         Ok(records) => records,
@@ -233,15 +241,17 @@ fn dump_records<W: Write>(batch: &Stored, args: &DumpArgs, out: &mut Lines<W>) -
     Ok(0)
 }
 
-fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -> anyhow::Result<u64> {
+fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
     let journal = match Journal::read(path)? {
-        Found::Journal(journal) => journal,
-        Found::Unused => {
+        JournalContents::Journal(journal) => journal,
+        JournalContents::Unused => {
             out.line("journal", "Unused journal file", &[])?;
             return Ok(0);
         }
-        Found::Broken => return broken(path, &"the journal header and first frame are both corrupt", out),
-        Found::Newer => return broken(path, &"the journal has an unsupported newer format", out),
+        JournalContents::Broken => {
+            return broken(path, &"the journal header and first frame are both corrupt", out);
+        }
+        JournalContents::Newer => return broken(path, &"the journal has an unsupported newer format", out),
     };
     out.line(
         "journal",
@@ -291,7 +301,11 @@ fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -> a
             )?;
             // The records of an extent are in its segment.
             if (args.records || args.data) && entry.kind == EntryKind::Batch {
-                dump_records(&Stored { position: place.position, bytes: entry.payload.to_vec() }, args, out)?;
+                dump_records(
+                    &StoredBatch { position: place.position, bytes: entry.payload.to_vec() },
+                    args,
+                    out,
+                )?;
             }
         }
         position += view.header.disk_bytes() as u64;
@@ -304,7 +318,7 @@ fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -> a
 }
 
 /// Where partitions ended that the frame before has something of.
-fn dump_ends<W: Write>(entry: &JournalEntry<'_>, out: &mut Lines<W>) -> anyhow::Result<()> {
+fn dump_ends<W: Write>(entry: &JournalEntry<'_>, out: &mut LinePrinter<W>) -> anyhow::Result<()> {
     for end in entry.log_ends() {
         let (partition, generation) = (end.key().to_string().into(), end.generation().into());
         let fields = [("partition", partition), ("generation", generation), ("logEnd", end.end().0.into())];
@@ -314,7 +328,7 @@ fn dump_ends<W: Write>(entry: &JournalEntry<'_>, out: &mut Lines<W>) -> anyhow::
 }
 
 /// Up to where readers saw partitions that other brokers have too.
-fn dump_shown<W: Write>(shown: &[HighWatermarkEntry], out: &mut Lines<W>) -> anyhow::Result<()> {
+fn dump_shown<W: Write>(shown: &[HighWatermarkEntry], out: &mut LinePrinter<W>) -> anyhow::Result<()> {
     for shown in shown {
         let (partition, epoch) = (shown.key().to_string().into(), shown.epoch().0.into());
         let fields =
@@ -324,7 +338,7 @@ fn dump_shown<W: Write>(shown: &[HighWatermarkEntry], out: &mut Lines<W>) -> any
     Ok(())
 }
 
-fn dump_checkpoint<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -> anyhow::Result<u64> {
+fn dump_checkpoint<W: Write>(path: &Path, args: &DumpArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
     let checkpoint = match Checkpoint::try_decode(&read_small(path)?) {
         Ok(checkpoint) => checkpoint,
         Err(flaw) => return broken(path, &flaw, out),
@@ -383,7 +397,10 @@ fn dump_checkpoint<W: Write>(path: &Path, args: &DumpArgs, out: &mut Lines<W>) -
 }
 
 /// One line per producer.
-pub(super) fn dump_producers<W: Write>(table: &ProducerTable, out: &mut Lines<W>) -> anyhow::Result<()> {
+pub(super) fn dump_producers<W: Write>(
+    table: &ProducerTable,
+    out: &mut LinePrinter<W>,
+) -> anyhow::Result<()> {
     for (producer, entry) in table.sorted() {
         let last = entry.last();
         out.line(
@@ -406,7 +423,7 @@ pub(super) fn dump_producers<W: Write>(table: &ProducerTable, out: &mut Lines<W>
 }
 
 /// One line per leader epoch.
-pub(super) fn dump_epochs<W: Write>(epochs: &LeaderEpochs, out: &mut Lines<W>) -> anyhow::Result<()> {
+pub(super) fn dump_epochs<W: Write>(epochs: &LeaderEpochs, out: &mut LinePrinter<W>) -> anyhow::Result<()> {
     for start in epochs.as_slice() {
         out.line("epoch", "", &[("epoch", start.epoch.0.into()), ("startOffset", start.start.0.into())])?;
     }

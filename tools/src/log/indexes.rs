@@ -7,14 +7,14 @@ use engine::log::index::{Entry, OffsetEntry, TimeEntry};
 
 /// Where batches begin and what they hold, noted while their segment is read.
 #[derive(Default)]
-pub(super) struct Seen {
+pub(super) struct ScannedBatches {
     /// Position → last offset.
     by_position: BTreeMap<u64, Offset>,
     /// Last offset → largest timestamp.
     by_last_offset: BTreeMap<Offset, i64>,
 }
 
-impl Seen {
+impl ScannedBatches {
     pub(super) fn note(&mut self, position: u64, last: Offset, max_timestamp: i64) {
         self.by_position.insert(position, last);
         self.by_last_offset.insert(last, max_timestamp);

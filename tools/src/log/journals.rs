@@ -11,7 +11,7 @@ use engine::journal::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView};
 const JOURNAL_BYTES_MAX: u64 = 4 << 30;
 
 /// What stands in a journal file.
-pub(super) enum Found {
+pub(super) enum JournalContents {
     /// A header, or a first frame that tells as much.
     Journal(Journal),
     /// It was prepared and never used.
@@ -32,7 +32,7 @@ pub(super) struct Journal {
 
 impl Journal {
     /// Reads a journal file as a start does: where its header does not verify, its first frame stands in.
-    pub(super) fn read(path: &Path) -> anyhow::Result<Found> {
+    pub(super) fn read(path: &Path) -> anyhow::Result<JournalContents> {
         let length = fs::metadata(path)?.len();
         anyhow::ensure!(
             length <= JOURNAL_BYTES_MAX,
@@ -42,22 +42,26 @@ impl Journal {
         let bytes = fs::read(path).with_context(|| path.display().to_string())?;
         let block = &bytes[..bytes.len().min(FILE_HEADER_BYTES as usize)];
         if let Some(header) = FileHeader::read(block) {
-            return Ok(Found::Journal(Journal { header, bytes }));
+            return Ok(JournalContents::Journal(Journal { header, bytes }));
         }
         if FileHeader::is_newer(block) {
-            return Ok(Found::Newer);
+            return Ok(JournalContents::Newer);
         }
         let rest = bytes.get(FILE_HEADER_BYTES as usize..).unwrap_or_default();
         let claimed = FrameHeader::peek(rest);
         let frame = claimed.and_then(|h| FrameView::verify(rest, h.incarnation(), h.sequence()).ok());
         let Some(frame) = frame else {
-            return Ok(if block.iter().all(|b| *b == 0) { Found::Unused } else { Found::Broken });
+            return Ok(if block.iter().all(|b| *b == 0) {
+                JournalContents::Unused
+            } else {
+                JournalContents::Broken
+            });
         };
         // Nothing here asks for the core.
         let sequence = frame.header.sequence().max(1);
         let mark = frame.header.flush_mark().min(sequence - 1);
         let header = FileHeader::new(0, frame.header.incarnation(), sequence, mark);
-        Ok(Found::Journal(Journal { header, bytes }))
+        Ok(JournalContents::Journal(Journal { header, bytes }))
     }
 
     /// The frame at a position, if one of this incarnation verifies there under the number it claims.

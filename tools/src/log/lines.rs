@@ -5,15 +5,15 @@ use std::io::{self, BufWriter, Write};
 use serde_json::{Map, Value};
 
 /// A sink of lines.
-pub(super) struct Lines<W: Write> {
+pub(super) struct LinePrinter<W: Write> {
     to: BufWriter<W>,
     json: bool,
 }
 
-impl<W: Write> Lines<W> {
+impl<W: Write> LinePrinter<W> {
     /// Lines for people, `name: value name: value …`, or one JSON object each.
-    pub(super) fn new(to: W, json: bool) -> Lines<W> {
-        Lines { to: BufWriter::new(to), json }
+    pub(super) fn new(to: W, json: bool) -> LinePrinter<W> {
+        LinePrinter { to: BufWriter::new(to), json }
     }
 
     /// Writes one line. `kind` says in JSON what it is about; people see `lead` before the fields.
@@ -74,7 +74,7 @@ mod tests {
 
     fn shown(json: bool) -> String {
         let mut bytes = Vec::new();
-        let mut out = Lines::new(&mut bytes, json);
+        let mut out = LinePrinter::new(&mut bytes, json);
         out.line("entry", "", &[("offset", 5.into()), ("key", "a b".into())]).expect("memory");
         out.damage("x.log", Some(7), "bad").expect("memory");
         out.finish().expect("memory");

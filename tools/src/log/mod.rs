@@ -26,9 +26,9 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use lines::Lines;
+use lines::LinePrinter;
 
-use crate::cli::output::Output;
+use crate::cli::output::OutputArgs;
 
 /// The exit code that says "damage found".
 pub const EXIT_DAMAGE: u8 = 5;
@@ -40,7 +40,7 @@ pub struct LogArgs {
     command: LogCommand,
     /// With `--format json`, each line is one JSON object.
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 #[derive(clap::Subcommand, Clone, Debug)]
@@ -93,27 +93,27 @@ pub fn run_to(args: &LogArgs, to: impl Write) -> anyhow::Result<u64> {
     let json = args.output.look().is_json();
     match &args.command {
         LogCommand::Dump(args) => {
-            let mut out = Lines::new(to, json);
+            let mut out = LinePrinter::new(to, json);
             let damages = dump::dump(args, &mut out)?;
             out.finish()?;
             Ok(damages)
         }
         LogCommand::Verify(args) => {
-            let mut out = Lines::new(to, json);
+            let mut out = LinePrinter::new(to, json);
             let report = verify::verify(&args.path, &mut out)?;
             report.print(&mut out)?;
             out.finish()?;
             Ok(report.damages)
         }
         LogCommand::Damage(args) => {
-            let mut out = Lines::new(to, json);
+            let mut out = LinePrinter::new(to, json);
             let damages = damage::damage(args, &mut out)?;
             out.finish()?;
             Ok(damages)
         }
         LogCommand::Seal(args) => {
             let cores = seal::seal(args)?;
-            let mut out = Lines::new(to, json);
+            let mut out = LinePrinter::new(to, json);
             out.line(
                 "sealed",
                 "sealed: all journals were replayed into segments",

@@ -7,8 +7,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use server::config::{Config, Sources};
-use server::cores::Cores;
+use server::config::{Config, ConfigSources};
+use server::cores::CpuSelection;
 
 /// `ringlog log seal`
 #[derive(clap::Args, Clone, Debug)]
@@ -29,10 +29,10 @@ pub(super) fn seal(args: &SealArgs) -> anyhow::Result<usize> {
         flag("listeners", "127.0.0.1:0".to_owned()),
         flag("node.id", node_id(&args.path)?.to_string()),
     ];
-    let mut config =
-        Config::load(&Sources { flags, ..Sources::default() }).map_err(server::StartError::from)?;
+    let mut config = Config::load(&ConfigSources { flags, ..ConfigSources::default() })
+        .map_err(server::StartError::from)?;
     // There may be fewer CPUs here than the broker had.
-    config.cores = Cores::These(vec![0; cores]);
+    config.cores = CpuSelection::These(vec![0; cores]);
     server::start(config)?.stop()?;
     Ok(cores)
 }

@@ -108,7 +108,7 @@ fn every_workload_file_is_read() {
         let question = text.lines().next().unwrap_or_default();
         assert!(question.starts_with("# ") && question.contains('?'), "{}: {question}", path.display());
         assert!(knobs.about.is_some(), "{} says what it is", path.display());
-        let settled = perf::bench::settle::settle(&Default::default(), &knobs, "t".to_string());
+        let settled = perf::bench::resolve::settle(&Default::default(), &knobs, "t".to_string());
         assert_eq!(settled.plan.check(), Ok(()), "{}", path.display());
         assert_eq!(Some(settled.name.as_str()), path.file_stem().and_then(|s| s.to_str()));
         count += 1;

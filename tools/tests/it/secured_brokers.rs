@@ -6,7 +6,7 @@ use std::path::Path;
 
 use auth::keys::{certificates, identities};
 use auth::rustls::{ClientConnection, StreamOwned};
-use auth::tls::{Ciphers, ClientSide};
+use auth::tls::{Ciphers, ClientTlsOptions};
 
 use crate::brokers::{Broker, ports, ringlog};
 use crate::harness::{Client, PATIENCE, directory, until};
@@ -40,7 +40,7 @@ fn first_user(dir: &str) -> String {
 
 fn connect(keys: &str, port: u16, identity: Option<&str>) -> StreamOwned<ClientConnection, TcpStream> {
     let read = |name: &str| std::fs::read(format!("{keys}/{name}")).unwrap();
-    let side = ClientSide {
+    let side = ClientTlsOptions {
         identity: identity.map(|name| identities(&read(name), None, None).unwrap().remove(0)),
         trusted: certificates(&read("ca.pem"), None).unwrap(),
         checks_names: true,

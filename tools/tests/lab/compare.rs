@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use perf::report::data::{Acks, DurabilityMode, Interval, LatencySet, latency_histogram};
-use perf::report::json::Document;
+use perf::report::json::RunReport;
 use perf::report::{Run, page, sample};
 use serde_json::Value;
 
@@ -165,7 +165,7 @@ fn too_few_pairs_get_no_verdict_and_exit_code_6() {
 
 #[test]
 fn unlike_runs_are_refused_unless_forced() {
-    type Change = fn(&mut Document);
+    type Change = fn(&mut RunReport);
     let changes: [(&str, Change); 4] = [
         ("the machines differ", |report| report.machine.hardware_id = "0000ffff".to_string()),
         ("the workloads differ", |report| report.workload = "another".to_string()),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use perf::report::data::{Interval, LatencySet, latency_histogram};
 use perf::report::{Run, page, sample};
-use perf::versus::{Document, sample as versus};
+use perf::versus::{VersusReport, sample as versus};
 use serde_json::Value;
 
 static SAMPLE: LazyLock<Run> = LazyLock::new(|| sample::run(7));
@@ -27,7 +27,7 @@ fn a_run(position: u64, slowness: f64) -> Run {
 }
 
 /// The document in a folder of its own, changed, and the page that the binary draws from it.
-fn drawn(change: impl FnOnce(&mut Document)) -> (tempfile::TempDir, Value, String) {
+fn drawn(change: impl FnOnce(&mut VersusReport)) -> (tempfile::TempDir, Value, String) {
     let dir = tempfile::tempdir().expect("temporary directory");
     let mut document = versus::write(dir.path(), a_run).expect("written");
     change(&mut document);

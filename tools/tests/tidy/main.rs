@@ -77,7 +77,11 @@ fn an_import_against_the_layers_is_refused() {
     refused("engine/src/group/classic.rs", "use crate::log::Log;", "`group` may not import `log`");
     refused("server/src/net/send.rs", "use crate::admin::Board;", "`net` may not import `admin`");
     refused("engine/src/shard/open.rs", "use crate::node::Core;", "`shard` may not import `node`");
-    refused("server/src/admin/page.rs", "use crate::net::Connection;", "`admin` may not import `net`");
+    refused(
+        "server/src/admin/core_metrics.rs",
+        "use crate::net::Connection;",
+        "`admin` may not import `net`",
+    );
     refused("engine/src/attic/mod.rs", "//! x", "`attic` has no row");
     allowed("engine/src/log/index.rs", "use crate::{base::Offset, io::{FileId, Disk}, record::Header};");
     allowed("engine/src/log/index.rs", "use super::segment::Segment; use crate::log::names;");

@@ -13,7 +13,7 @@ use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerCon
 use crate::keys::{Identity, KeyError, certificates, identities, revocations};
 use crate::own_certificate::{CertificateDefect, check_for_brokers};
 use crate::subject::{MappingRules, distinguished_name};
-use crate::tls::{Ciphers, ClientAuth, ClientSide, ServerSide};
+use crate::tls::{Ciphers, ClientAuth, ClientTlsOptions, ServerTlsOptions};
 
 const JKS: &[u8] = include_bytes!("stores/broker.jks");
 const P12: &[u8] = include_bytes!("stores/broker.p12");
@@ -26,7 +26,7 @@ fn stores_of_java_and_openssl_open_with_their_passwords_alone() {
     for (bytes, store, key) in [(JKS, STORE, KEY), (P12, STORE, None), (PEM, None, KEY)] {
         let found = identities(bytes, store, key).unwrap();
         assert_eq!(found.len(), 1);
-        let side = ServerSide { identities: found, ..ServerSide::default() };
+        let side = ServerTlsOptions { identities: found, ..ServerTlsOptions::default() };
         side.build().expect("the key fits its certificate");
     }
     assert_eq!(identities(JKS, Some("wrong"), KEY).unwrap_err(), KeyError::PasswordOrDamage);
@@ -42,7 +42,10 @@ fn stores_of_java_and_openssl_open_with_their_passwords_alone() {
 fn pem_keys_under_triple_des_open_and_older_ones_name_their_way_out() {
     let old: [&[u8]; 2] = [include_bytes!("stores/pkcs12-3des.pem"), include_bytes!("stores/pbes2-3des.pem")];
     for bytes in old {
-        let side = ServerSide { identities: identities(bytes, None, KEY).unwrap(), ..ServerSide::default() };
+        let side = ServerTlsOptions {
+            identities: identities(bytes, None, KEY).unwrap(),
+            ..ServerTlsOptions::default()
+        };
         side.build().expect("the key fits its certificate");
         assert_eq!(identities(bytes, None, Some("wrong")).unwrap_err(), KeyError::PasswordOrDamage);
     }
@@ -138,13 +141,22 @@ impl World {
         vec![self.authority.der().clone()]
     }
 
-    pub(super) fn client(&self, identity: Option<Identity>) -> ClientSide {
-        ClientSide { identity, trusted: self.trusted(), checks_names: true, ciphers: Ciphers::default() }
+    pub(super) fn client(&self, identity: Option<Identity>) -> ClientTlsOptions {
+        ClientTlsOptions {
+            identity,
+            trusted: self.trusted(),
+            checks_names: true,
+            ciphers: Ciphers::default(),
+        }
     }
 }
 
 /// Lets both ends speak until neither has more to say: whether both agreed.
-fn meet(server: &ServerSide, client: &ClientSide, name: &str) -> Result<ServerConnection, rustls::Error> {
+fn meet(
+    server: &ServerTlsOptions,
+    client: &ClientTlsOptions,
+    name: &str,
+) -> Result<ServerConnection, rustls::Error> {
     handshake(server.build().unwrap(), client.build().unwrap(), name)
 }
 
@@ -180,12 +192,13 @@ fn handshake(
 #[test]
 fn brokers_are_trusted_by_their_authority_their_name_and_their_time() {
     let (world, other) = (World::new(), World::new());
-    let broker = |identity: Identity| ServerSide { identities: vec![identity], ..ServerSide::default() };
+    let broker =
+        |identity: Identity| ServerTlsOptions { identities: vec![identity], ..ServerTlsOptions::default() };
     let good = broker(world.signs("broker", |_| {}));
     let client = world.client(None);
     meet(&good, &client, "broker").unwrap();
     assert!(meet(&good, &client, "elsewhere").is_err(), "another name");
-    let careless = ClientSide { checks_names: false, ..client.clone() };
+    let careless = ClientTlsOptions { checks_names: false, ..client.clone() };
     meet(&good, &careless, "elsewhere").unwrap();
     assert!(
         meet(&broker(other.signs("broker", |_| {})), &careless, "broker").is_err(),
@@ -201,7 +214,7 @@ fn brokers_are_trusted_by_their_authority_their_name_and_their_time() {
 fn of_several_identities_clients_see_the_one_they_called() {
     let world = World::new();
     let identities = vec![world.signs("inside", |_| {}), world.signs("outside", |_| {})];
-    let server = ServerSide { identities, ..ServerSide::default() };
+    let server = ServerTlsOptions { identities, ..ServerTlsOptions::default() };
     for name in ["inside", "outside"] {
         meet(&server, &world.client(None), name).unwrap();
     }
@@ -215,13 +228,13 @@ fn a_certificate_that_signed_itself_is_trusted_where_it_is_known_itself() {
     let key = KeyPair::generate().unwrap();
     let own = identity(&params.self_signed(&key).unwrap(), &key);
     let world = World::new();
-    let server = ServerSide {
+    let server = ServerTlsOptions {
         identities: vec![own.clone()],
         client_auth: ClientAuth::Required,
         trusted: own.chain.clone(),
-        ..ServerSide::default()
+        ..ServerTlsOptions::default()
     };
-    let knows = ClientSide { trusted: own.chain.clone(), ..world.client(Some(own)) };
+    let knows = ClientTlsOptions { trusted: own.chain.clone(), ..world.client(Some(own)) };
     meet(&server, &knows, "broker").unwrap();
     assert!(meet(&server, &knows, "elsewhere").is_err());
     assert!(meet(&server, &world.client(None), "broker").is_err(), "nobody has heard of it");
@@ -230,11 +243,11 @@ fn a_certificate_that_signed_itself_is_trusted_where_it_is_known_itself() {
 #[test]
 fn clients_show_certificates_where_they_must() {
     let (world, other) = (World::new(), World::new());
-    let server = |client_auth| ServerSide {
+    let server = |client_auth| ServerTlsOptions {
         identities: vec![world.signs("broker", |_| {})],
         client_auth,
         trusted: world.trusted(),
-        ..ServerSide::default()
+        ..ServerTlsOptions::default()
     };
     let alice = world.signs("alice", |_| {});
     let served = meet(&server(ClientAuth::Required), &world.client(Some(alice.clone())), "broker").unwrap();
@@ -243,7 +256,7 @@ fn clients_show_certificates_where_they_must() {
     assert!(meet(&server(ClientAuth::Required), &world.client(None), "broker").is_err());
     let served = meet(&server(ClientAuth::Requested), &world.client(None), "broker").unwrap();
     assert!(served.peer_certificates().is_none());
-    let foreign = ClientSide { identity: Some(other.signs("alice", |_| {})), ..world.client(None) };
+    let foreign = ClientTlsOptions { identity: Some(other.signs("alice", |_| {})), ..world.client(None) };
     assert!(meet(&server(ClientAuth::Required), &foreign, "broker").is_err());
 
     let revoked = world.signs("mallory", |params| params.serial_number = Some(SerialNumber::from(7)));
@@ -261,7 +274,7 @@ fn clients_show_certificates_where_they_must() {
         key_identifier_method: KeyIdMethod::Sha256,
     };
     let crl = crl.signed_by(&world.authority).unwrap().der().clone();
-    let strict = ServerSide { revoked: vec![crl], ..server(ClientAuth::Required) };
+    let strict = ServerTlsOptions { revoked: vec![crl], ..server(ClientAuth::Required) };
     assert!(meet(&strict, &world.client(Some(revoked.clone())), "broker").is_err(), "it was taken back");
     meet(&strict, &world.client(Some(alice)), "broker").unwrap();
     meet(&server(ClientAuth::Required), &world.client(Some(revoked)), "broker").unwrap();
@@ -278,14 +291,14 @@ fn certificates_of_version_one_count_where_a_trusted_authority_has_signed_them()
     let trusted = certificates(&of_version_one("trusted"), None).unwrap();
     for version in ["TLSv1.2", "TLSv1.3"] {
         let ciphers = Ciphers { versions: vec![version.to_owned()], suites: Vec::new() };
-        let server = |name| ServerSide {
+        let server = |name| ServerTlsOptions {
             identities: vec![own(name)],
             client_auth: ClientAuth::Required,
             trusted: trusted.clone(),
             revoked: Vec::new(),
             ciphers: ciphers.clone(),
         };
-        let client = |name| ClientSide {
+        let client = |name| ClientTlsOptions {
             identity: Some(own(name)),
             trusted: trusted.clone(),
             checks_names: true,
@@ -300,7 +313,7 @@ fn certificates_of_version_one_count_where_a_trusted_authority_has_signed_them()
             assert!(meet(&server(wrong), &client("rsa"), "broker").is_err(), "a broker's: {wrong}");
         }
         let strict =
-            ServerSide { revoked: revocations(&of_version_one("revoked")).unwrap(), ..server("rsa") };
+            ServerTlsOptions { revoked: revocations(&of_version_one("revoked")).unwrap(), ..server("rsa") };
         assert!(meet(&strict, &client("curve"), "broker").is_err(), "it was taken back");
         meet(&strict, &client("rsa"), "broker").unwrap();
     }
@@ -314,7 +327,7 @@ fn who_shows_a_certificate_of_version_one_without_its_key_is_refused() {
     let other = provider.key_provider.load_private_key(other.try_into().unwrap()).unwrap();
     let stolen = Arc::new(SingleCertAndKey::from(CertifiedKey::new(own.chain, other)));
     for version in ["TLSv1.2", "TLSv1.3"] {
-        let server = ServerSide {
+        let server = ServerTlsOptions {
             identities: vec![world.signs("broker", |_| {})],
             client_auth: ClientAuth::Required,
             trusted: certificates(&of_version_one("trusted"), None).unwrap(),
@@ -336,7 +349,8 @@ fn versions_and_cipher_suites_are_chosen_by_their_names() {
         Ciphers { versions: owned(versions), suites: owned(suites) }
     };
     let identities = vec![world.signs("broker", |_| {})];
-    let server = |ciphers| ServerSide { identities: identities.clone(), ciphers, ..ServerSide::default() };
+    let server =
+        |ciphers| ServerTlsOptions { identities: identities.clone(), ciphers, ..ServerTlsOptions::default() };
     let only = with(&["TLSv1.2"], &["TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"]);
     let served = meet(&server(only), &world.client(None), "broker").unwrap();
     assert_eq!(served.protocol_version(), Some(rustls::ProtocolVersion::TLSv1_2));
@@ -349,14 +363,15 @@ fn versions_and_cipher_suites_are_chosen_by_their_names() {
 /// With `trusted` as the whole trust store: whether `shown` is accepted from a client, and from a broker.
 fn is_accepted(shown: &Identity, trusted: &Identity) -> [bool; 2] {
     let world = World::new();
-    let checking = ServerSide {
+    let checking = ServerTlsOptions {
         identities: vec![world.signs("broker", |_| {})],
         client_auth: ClientAuth::Required,
         trusted: trusted.chain.clone(),
-        ..ServerSide::default()
+        ..ServerTlsOptions::default()
     };
-    let showing = ServerSide { identities: vec![shown.clone()], ..ServerSide::default() };
-    let client = ClientSide { trusted: trusted.chain.clone(), checks_names: false, ..world.client(None) };
+    let showing = ServerTlsOptions { identities: vec![shown.clone()], ..ServerTlsOptions::default() };
+    let client =
+        ClientTlsOptions { trusted: trusted.chain.clone(), checks_names: false, ..world.client(None) };
     [
         meet(&checking, &world.client(Some(shown.clone())), "broker").is_ok(),
         meet(&showing, &client, "broker").is_ok(),
@@ -396,7 +411,7 @@ fn a_trusted_version_one_certificate_vouches_for_others_only_if_it_is_a_root() {
 fn an_interbroker_certificate_must_allow_both_tls_roles() {
     use rcgen::ExtendedKeyUsagePurpose as Usage;
     let world = World::new();
-    let side = ServerSide { trusted: world.trusted(), ..ServerSide::default() };
+    let side = ServerTlsOptions { trusted: world.trusted(), ..ServerTlsOptions::default() };
     let check = |usages| {
         check_for_brokers(
             &world.signs("broker", |params| params.extended_key_usages = usages),

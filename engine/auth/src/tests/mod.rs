@@ -2,6 +2,6 @@
 
 mod certificates;
 mod logins;
+mod mutated_input;
 mod records;
-mod spoilt;
 mod tokens;

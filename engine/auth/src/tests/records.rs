@@ -7,10 +7,10 @@ use proptest::prelude::*;
 use rustls::{AlertDescription, ClientConnection, Connection, Error, ServerConnection};
 
 use super::certificates::World;
-use super::spoilt::{CASES, edits, spoil};
+use super::mutated_input::{CASES, edits, spoil};
 use crate::handshake::Handshake;
-use crate::records::{Opened, Records};
-use crate::tls::{Ciphers, ClientSide, ServerSide};
+use crate::records::{DecryptProgress, Records};
+use crate::tls::{Ciphers, ClientTlsOptions, ServerTlsOptions};
 
 const SUITES: [(&str, &str); 6] = [
     ("TLSv1.3", "TLS_AES_128_GCM_SHA256"),
@@ -25,9 +25,10 @@ const SUITES: [(&str, &str); 6] = [
 fn ends(suite: usize, ours_serves: bool) -> (Handshake, Handshake, Connection) {
     let (world, (version, suite)) = (World::new(), SUITES[suite]);
     let ciphers = Ciphers { versions: vec![version.to_owned()], suites: vec![suite.to_owned()] };
-    let server = ServerSide { identities: vec![world.signs("broker", |_| {})], ..ServerSide::default() };
+    let server =
+        ServerTlsOptions { identities: vec![world.signs("broker", |_| {})], ..ServerTlsOptions::default() };
     let (server, client) =
-        (server.build().unwrap(), ClientSide { ciphers, ..world.client(None) }.build().unwrap());
+        (server.build().unwrap(), ClientTlsOptions { ciphers, ..world.client(None) }.build().unwrap());
     let name = || "broker".try_into().unwrap();
     let (serves, calls) =
         (Handshake::server(server.clone()).unwrap(), Handshake::client(client.clone(), name()).unwrap());
@@ -72,8 +73,8 @@ fn open_all(ours: &mut Records, wire: &[u8], step: usize, room: usize) -> (Vec<u
         raw.extend_from_slice(more);
         loop {
             match ours.open(&mut raw, &mut into) {
-                Ok(Opened { used: 0, given: 0 }) => break,
-                Ok(Opened { used, given }) => {
+                Ok(DecryptProgress { used: 0, given: 0 }) => break,
+                Ok(DecryptProgress { used, given }) => {
                     raw.drain(..used);
                     plain.extend_from_slice(&into[..given]);
                 }
@@ -256,9 +257,10 @@ fn the_other_end_is_told_what_was_wrong() {
 fn a_hello_that_is_refused_without_an_alert_ends_its_handshake_and_nothing_else() {
     let hello = said(&mut ends(0, true).2);
     let (world, mut without_alert) = (World::new(), 0);
-    let config = ServerSide { identities: vec![world.signs("broker", |_| {})], ..ServerSide::default() }
-        .build()
-        .unwrap();
+    let config =
+        ServerTlsOptions { identities: vec![world.signs("broker", |_| {})], ..ServerTlsOptions::default() }
+            .build()
+            .unwrap();
     for (at, byte) in (0..hello.len().min(200)).flat_map(|at| [(at, 0), (at, 1), (at, 0xff)]) {
         let (mut server, mut spoilt, mut out) =
             (Handshake::server(config.clone()).unwrap(), hello.clone(), Vec::new());

@@ -10,7 +10,7 @@ use engine::io::{Address, Link, LinkError, Network};
 use crate::world::both;
 
 /// Two places of a network.
-pub struct Ends<N> {
+pub struct EndpointPair<N> {
     /// Who dials.
     pub here: N,
     /// Who is dialled.
@@ -49,7 +49,7 @@ macro_rules! dispatch {
         ///
         /// # Panics
         /// If the network breaks the rule, or there is no such scenario.
-        pub async fn run<N: Network>(name: &str, ends: Ends<N>) {
+        pub async fn run<N: Network>(name: &str, ends: EndpointPair<N>) {
             match name {
                 $(stringify!($name) => $name(&ends).await,)*
                 other => panic!("no scenario {other}"),
@@ -60,7 +60,7 @@ macro_rules! dispatch {
 
 for_each_link_scenario!(dispatch);
 
-impl<N: Network> Ends<N> {
+impl<N: Network> EndpointPair<N> {
     /// Both ends of a connection: who dialled, and who was dialled.
     async fn connect(&self) -> (N::Link, N::Link) {
         let (ours, theirs) = both(self.here.dial(&self.address), self.there.accept()).await;
@@ -107,7 +107,7 @@ async fn fill<L: Link>(link: &L, len: usize) -> usize {
     unreachable!("memory ends before numbers do")
 }
 
-async fn frames_arrive_whole_and_in_order_both_ways<N: Network>(ends: &Ends<N>) {
+async fn frames_arrive_whole_and_in_order_both_ways<N: Network>(ends: &EndpointPair<N>) {
     let sizes = [1, 0, 100, 5_000, 3 << 20, 7, 300_000];
     let (ours, theirs) = ends.connect().await;
     assert!(!ours.peer().is_empty() && !theirs.peer().is_empty());
@@ -129,12 +129,12 @@ async fn frames_arrive_whole_and_in_order_both_ways<N: Network>(ends: &Ends<N>) 
     }
 }
 
-async fn where_nobody_listens_nobody_is_reached<N: Network>(ends: &Ends<N>) {
+async fn where_nobody_listens_nobody_is_reached<N: Network>(ends: &EndpointPair<N>) {
     let error = ends.here.dial(&ends.nowhere).await.err().expect("nobody is there");
     assert!(matches!(error, LinkError::Unreachable(_)), "{error:?}");
 }
 
-async fn the_end_comes_behind_the_last_frame_and_stays<N: Network>(ends: &Ends<N>) {
+async fn the_end_comes_behind_the_last_frame_and_stays<N: Network>(ends: &EndpointPair<N>) {
     let (ours, theirs) = ends.connect().await;
     for number in 0..3 {
         send(&ours, &frame(number, 1_000)).await;
@@ -147,7 +147,7 @@ async fn the_end_comes_behind_the_last_frame_and_stays<N: Network>(ends: &Ends<N
     assert_eq!(theirs.receive(BYTES_MAX).await, Err(LinkError::Ended));
 }
 
-async fn a_frame_above_the_limit_stays_where_it_is<N: Network>(ends: &Ends<N>) {
+async fn a_frame_above_the_limit_stays_where_it_is<N: Network>(ends: &EndpointPair<N>) {
     let (ours, theirs) = ends.connect().await;
     send(&ours, &frame(0, 101)).await;
     assert_eq!(theirs.receive(100).await, Err(LinkError::TooLong(101)));
@@ -155,7 +155,7 @@ async fn a_frame_above_the_limit_stays_where_it_is<N: Network>(ends: &Ends<N>) {
     assert!(theirs.receive(101).await == Ok(frame(0, 101)));
 }
 
-async fn giving_up_to_receive_takes_nothing<N: Network>(ends: &Ends<N>) {
+async fn giving_up_to_receive_takes_nothing<N: Network>(ends: &EndpointPair<N>) {
     let (ours, theirs) = ends.connect().await;
     let (other, signals) = ends.connect().await;
     assert!(at_once(theirs.receive(BYTES_MAX)).await.is_none());
@@ -178,7 +178,7 @@ async fn giving_up_to_receive_takes_nothing<N: Network>(ends: &Ends<N>) {
     }
 }
 
-async fn who_takes_nothing_holds_up_who_sends<N: Network>(ends: &Ends<N>) {
+async fn who_takes_nothing_holds_up_who_sends<N: Network>(ends: &EndpointPair<N>) {
     const LEN: usize = 60_000;
     let (ours, theirs) = ends.connect().await;
     let (mut sent, mut waits) = (0, false);
@@ -201,7 +201,7 @@ async fn who_takes_nothing_holds_up_who_sends<N: Network>(ends: &Ends<N>) {
     assert!(sent > 1, "something is taken ahead");
 }
 
-async fn giving_up_to_send_ends_the_connection_and_no_frame_is_torn<N: Network>(ends: &Ends<N>) {
+async fn giving_up_to_send_ends_the_connection_and_no_frame_is_torn<N: Network>(ends: &EndpointPair<N>) {
     const LEN: usize = 60_000;
     let (ours, theirs) = ends.connect().await;
     let sent = fill(&ours, LEN).await;
@@ -212,7 +212,7 @@ async fn giving_up_to_send_ends_the_connection_and_no_frame_is_torn<N: Network>(
     assert_eq!(theirs.receive(BYTES_MAX).await, Err(LinkError::Ended));
 }
 
-async fn who_sends_to_nobody_learns_it<N: Network>(ends: &Ends<N>) {
+async fn who_sends_to_nobody_learns_it<N: Network>(ends: &EndpointPair<N>) {
     let (ours, theirs) = ends.connect().await;
     drop(theirs);
     // It hears the end, and what it sends after that goes nowhere.
@@ -228,7 +228,7 @@ async fn who_sends_to_nobody_learns_it<N: Network>(ends: &Ends<N>) {
     panic!("a hundred frames were sent to nobody");
 }
 
-async fn a_connection_goes_on_on_another_core<N: Network>(ends: &Ends<N>) {
+async fn a_connection_goes_on_on_another_core<N: Network>(ends: &EndpointPair<N>) {
     let (ours, theirs) = ends.connect().await;
     assert!(at_once(theirs.receive(BYTES_MAX)).await.is_none());
     send(&ours, &frame(0, 1_000)).await;
@@ -240,7 +240,7 @@ async fn a_connection_goes_on_on_another_core<N: Network>(ends: &Ends<N>) {
     assert_eq!(receive(&ours).await, b"here");
 }
 
-async fn an_old_connection_delivers_beside_a_new_one<N: Network>(ends: &Ends<N>) {
+async fn an_old_connection_delivers_beside_a_new_one<N: Network>(ends: &EndpointPair<N>) {
     let (old, old_end) = ends.connect().await;
     send(&old, b"old").await;
     drop(old);

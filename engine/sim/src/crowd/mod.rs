@@ -9,7 +9,7 @@
 //! | `stub_broker` | the connections and responses of a stub broker |
 
 mod shape;
-mod stand_in;
+mod stub_broker;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -25,9 +25,9 @@ use crate::network::Net;
 use crate::node::{SimNode, setup};
 use crate::runtime::SimRuntime;
 use crate::universe::Universe;
-pub use shape::Shape;
-pub use stand_in::Traffic;
-use stand_in::{Shared, StandIn};
+pub use shape::ClusterShape;
+pub use stub_broker::Traffic;
+use stub_broker::{Shared, StubBroker};
 
 /// The broker that is real.
 pub const REAL: NodeId = NodeId(1);
@@ -42,32 +42,32 @@ const LOOK_EVERY: Duration = Duration::from_millis(1);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A large cluster. Times that its methods give are virtual: time-outs, disk and network count, work does not.
-pub struct Crowd {
+pub struct LargeCluster {
     universe: Universe,
-    shape: Shape,
+    shape: ClusterShape,
     real: Option<SimNode>,
     shared: Rc<Shared>,
-    others: Vec<Rc<StandIn>>,
+    others: Vec<Rc<StubBroker>>,
 }
 
-impl Crowd {
+impl LargeCluster {
     /// One of this shape in which every broker is connected, knows the metadata, and leads what it is the preferred leader of.
     ///
     /// # Panics
     /// Here and below: if the real broker does not do what it is waited for.
     #[must_use]
-    pub fn gather(seed: u64, shape: Shape) -> Crowd {
+    pub fn gather(seed: u64, shape: ClusterShape) -> LargeCluster {
         let universe = Universe::new(seed, 2);
         let runtime = SimRuntime::new(universe.machine(1).clone(), true);
         let shared =
             Rc::new(Shared { runtime, secret: Secret::new("known to the crowd"), traffic: Cell::default() });
-        let mut crowd = Crowd { universe, shape, real: None, shared, others: Vec::new() };
+        let mut crowd = LargeCluster { universe, shape, real: None, shared, others: Vec::new() };
         crowd.start();
         let (cluster, cores) = (crowd.image().cluster(), shape.cores);
         for node in (2..=shape.brokers).map(NodeId) {
             let id = shape::id_of(node);
             let myself = LocalBroker { cluster, node, directory: id, epoch: None, incarnation: id, cores };
-            crowd.others.push(StandIn::start(crowd.shared.clone(), crowd.universe.net(), myself));
+            crowd.others.push(StubBroker::start(crowd.shared.clone(), crowd.universe.net(), myself));
         }
         crowd.pass(Duration::from_millis(200));
         crowd.change((2..=shape.brokers).flat_map(|node| shape.broker(NodeId(node))).collect());
@@ -157,7 +157,7 @@ impl Crowd {
 
     fn until_told(&self, began: Duration) -> Duration {
         let last = self.image().position();
-        let has = |other: &Rc<StandIn>| other.known().is_none_or(|known| known >= last);
+        let has = |other: &Rc<StubBroker>| other.known().is_none_or(|known| known >= last);
         let cores_have = || self.real().cores.iter().all(|core| core.catalog().image().position() >= last);
         self.until("everybody is told", || self.others.iter().all(has) && cores_have());
         self.universe.now() - began

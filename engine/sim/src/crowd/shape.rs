@@ -14,7 +14,7 @@ const NEIGHBOURS_MAX: i32 = 32;
 
 /// A cluster whose brokers have the ids from 1 on, and whose partitions have three replicas each, spread evenly.
 #[derive(Clone, Copy, Debug)]
-pub struct Shape {
+pub struct ClusterShape {
     /// Three at least.
     pub brokers: i32,
     /// Of each.
@@ -30,7 +30,7 @@ pub(super) fn id_of(node: NodeId) -> Uuid {
     Uuid::from_u128(1000 + node.0 as u128)
 }
 
-impl Shape {
+impl ClusterShape {
     /// What registers one of the brokers.
     #[must_use]
     pub fn broker(self, node: NodeId) -> [MetadataRecord; 3] {

@@ -18,7 +18,7 @@ pub struct NetFaults {
 
 /// How often what happened.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Broken {
+pub struct NetFaultCounts {
     /// Connections that were refused.
     pub refused: u64,
     /// Dials that nobody heard.
@@ -35,7 +35,7 @@ pub struct Broken {
     pub overtaken: u64,
 }
 
-impl Broken {
+impl NetFaultCounts {
     /// Kinds of trouble that never were: a run that has some has tested little.
     #[must_use]
     pub fn missing(&self) -> Vec<&'static str> {

@@ -10,15 +10,15 @@ use super::Net;
 
 /// What a core reaches other machines through.
 #[derive(Clone)]
-pub struct SimNetwork(Arc<Door>);
+pub struct SimNetwork(Arc<ListenerGuard>);
 
-struct Door {
+struct ListenerGuard {
     net: Net,
     machine: usize,
     number: u64,
 }
 
-impl Drop for Door {
+impl Drop for ListenerGuard {
     fn drop(&mut self) {
         self.net.state().shut_door(self.number);
     }
@@ -27,7 +27,7 @@ impl Drop for Door {
 impl SimNetwork {
     pub(super) fn new(net: Net, machine: usize) -> SimNetwork {
         let number = net.state().open_door(machine);
-        SimNetwork(Arc::new(Door { net, machine, number }))
+        SimNetwork(Arc::new(ListenerGuard { net, machine, number }))
     }
 }
 
@@ -36,7 +36,7 @@ impl Network for SimNetwork {
 
     async fn dial(&self, to: &Address) -> Result<SimLink, LinkError> {
         let net = &self.0.net;
-        let mut dial = Dial { net, number: Some(net.state().dial(self.0.machine, to)) };
+        let mut dial = DialGuard { net, number: Some(net.state().dial(self.0.machine, to)) };
         let connection = poll_fn(|cx| {
             let Some(number) = dial.number else { return Poll::Pending };
             let polled = net.state().poll_dial(number, cx);
@@ -47,19 +47,19 @@ impl Network for SimNetwork {
     }
 
     async fn accept(&self) -> SimLink {
-        let Door { net, number, .. } = &*self.0;
+        let ListenerGuard { net, number, .. } = &*self.0;
         let connection = poll_fn(|cx| net.state().poll_accept(*number, cx)).await;
         SimLink { net: net.clone(), connection, side: 1 }
     }
 }
 
 /// Hangs up if nobody waits any more.
-struct Dial<'a> {
+struct DialGuard<'a> {
     net: &'a Net,
     number: Option<u64>,
 }
 
-impl Drop for Dial<'_> {
+impl Drop for DialGuard<'_> {
     fn drop(&mut self) {
         if let Some(number) = self.number {
             self.net.state().hang_up(number);
@@ -98,7 +98,7 @@ impl Link for SimLink {
 
     async fn send(&self, frame: &[&[u8]]) -> Result<(), LinkError> {
         let mut frame = frame.concat();
-        let mut torn = Torn { link: self, waits: false };
+        let mut torn = PartialSendGuard { link: self, waits: false };
         let sent = poll_fn(|cx| {
             let polled = self.net.state().poll_send((self.connection, self.side), &mut frame, cx);
             torn.waits = polled.is_pending();
@@ -113,12 +113,12 @@ impl Link for SimLink {
 }
 
 /// Ends the connection if whoever sends gives up: a part of the frame may have left.
-struct Torn<'a> {
+struct PartialSendGuard<'a> {
     link: &'a SimLink,
     waits: bool,
 }
 
-impl Drop for Torn<'_> {
+impl Drop for PartialSendGuard<'_> {
     fn drop(&mut self) {
         if self.waits {
             self.link.net.state().end(self.link.connection, self.link.side);

@@ -14,15 +14,15 @@
 
 mod faults;
 mod link;
+mod pipe;
 mod state;
-mod way;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use engine::io::Address;
 
 use crate::random::Random;
-pub use faults::{Broken, NetFaults};
+pub use faults::{NetFaultCounts, NetFaults};
 pub use link::{SimLink, SimNetwork};
 use state::State;
 
@@ -64,7 +64,7 @@ impl Net {
 
     /// What went wrong so far.
     #[must_use]
-    pub fn broken(&self) -> Broken {
+    pub fn broken(&self) -> NetFaultCounts {
         self.state().broken.clone()
     }
 

@@ -6,8 +6,8 @@ use std::task::{Context, Poll, Waker};
 
 use engine::io::{Address, LinkError};
 
-use super::faults::{Broken, NetFaults};
-use super::way::{Received, Took, Way};
+use super::faults::{NetFaultCounts, NetFaults};
+use super::pipe::{ReceiveOutcome, SendOutcome, SimPipe};
 use crate::random::Random;
 
 const US: u64 = 1_000;
@@ -27,7 +27,7 @@ const DIAL_AGAIN: u64 = 1_000 * MS;
 const FOR_EVER: u64 = u64::MAX;
 
 /// A connection; the first way is that of who dialled.
-type Ways = [Way; 2];
+type PipePair = [SimPipe; 2];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
@@ -45,7 +45,7 @@ struct Dial {
 }
 
 /// A core that takes connections.
-struct Door {
+struct SimListener {
     machine: usize,
     came: VecDeque<u64>,
     waker: Option<Waker>,
@@ -55,15 +55,15 @@ pub(super) struct State {
     now: u64,
     random: Random,
     pub(super) faults: NetFaults,
-    pub(super) broken: Broken,
+    pub(super) broken: NetFaultCounts,
     blocked: BTreeSet<(usize, usize)>,
     /// Machines whose inter-broker port drops everything sent to it.
     closed_ports: BTreeSet<usize>,
     events: BinaryHeap<Reverse<(u64, u64, Event)>>,
     last: u64,
-    connections: BTreeMap<u64, Ways>,
+    connections: BTreeMap<u64, PipePair>,
     dials: BTreeMap<u64, Dial>,
-    doors: BTreeMap<u64, Door>,
+    doors: BTreeMap<u64, SimListener>,
 }
 
 impl State {
@@ -72,7 +72,7 @@ impl State {
             now: 0,
             random,
             faults: NetFaults::default(),
-            broken: Broken::default(),
+            broken: NetFaultCounts::default(),
             blocked: BTreeSet::new(),
             closed_ports: BTreeSet::new(),
             events: BinaryHeap::new(),
@@ -206,9 +206,9 @@ impl State {
         let result = match to {
             Some(to) if !refused && !doors.is_empty() => {
                 let older = self.connections.values().flatten();
-                let overtakes = older.filter(|way| way.from == from && way.to == to).any(Way::is_busy);
+                let overtakes = older.filter(|way| way.from == from && way.to == to).any(SimPipe::is_busy);
                 self.broken.overtaken += u64::from(overtakes);
-                self.connections.insert(number, [Way::new(from, to), Way::new(to, from)]);
+                self.connections.insert(number, [SimPipe::new(from, to), SimPipe::new(to, from)]);
                 let door = doors[self.random.index(doors.len())];
                 let door = self.doors.get_mut(&door).expect("it was just there");
                 door.came.push_back(number);
@@ -247,7 +247,7 @@ impl State {
 
     pub(super) fn open_door(&mut self, machine: usize) -> u64 {
         let number = self.number();
-        self.doors.insert(number, Door { machine, came: VecDeque::new(), waker: None });
+        self.doors.insert(number, SimListener { machine, came: VecDeque::new(), waker: None });
         number
     }
 
@@ -282,12 +282,12 @@ impl State {
     ) -> Poll<Result<(), LinkError>> {
         let way = &mut self.connections.get_mut(&connection).expect("one end is open")[side];
         match way.takes(frame.len()) {
-            Took::Never => return Poll::Ready(Err(LinkError::Ended)),
-            Took::Later => {
+            SendOutcome::Never => return Poll::Ready(Err(LinkError::Ended)),
+            SendOutcome::Later => {
                 way.wait(cx);
                 return Poll::Pending;
             }
-            Took::Yes => {}
+            SendOutcome::Yes => {}
         }
         let is_slow = self.random.chance(self.faults.slow_ppm);
         self.broken.slow += u64::from(is_slow);
@@ -333,8 +333,8 @@ impl State {
         let way = &mut self.connections.get_mut(&connection).expect("one end is open")[1 - side];
         match way.receive(bytes_max) {
             Some(Ok(frame)) => Poll::Ready(Ok(frame)),
-            Some(Err(Received::End)) => Poll::Ready(Err(LinkError::Ended)),
-            Some(Err(Received::TooLong(bytes))) => Poll::Ready(Err(LinkError::TooLong(bytes as u32))),
+            Some(Err(ReceiveOutcome::End)) => Poll::Ready(Err(LinkError::Ended)),
+            Some(Err(ReceiveOutcome::TooLong(bytes))) => Poll::Ready(Err(LinkError::TooLong(bytes as u32))),
             None => {
                 way.wait(cx);
                 Poll::Pending
@@ -359,7 +359,7 @@ impl State {
             self.broken.lost += ways[side].lose(kept);
         }
         self.end(connection, side);
-        if self.connections[&connection].iter().all(Way::is_unheard) {
+        if self.connections[&connection].iter().all(SimPipe::is_unheard) {
             self.connections.remove(&connection);
         }
     }

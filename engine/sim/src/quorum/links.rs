@@ -11,7 +11,7 @@ const WAY_US: std::ops::Range<u64> = 50..3_000;
 
 /// What one says to another.
 #[derive(Clone, Debug)]
-pub(super) enum Said {
+pub(super) enum LinkMessage {
     /// As a voter.
     Vote(RaftMessage),
     /// What is committed, for it was asked.
@@ -22,7 +22,7 @@ pub(super) enum Said {
 #[derive(Default)]
 struct Link {
     /// When each arrives, µs, and what.
-    under_way: VecDeque<(u64, Said)>,
+    under_way: VecDeque<(u64, LinkMessage)>,
     is_stalled: bool,
 }
 
@@ -40,7 +40,7 @@ impl Links {
         &mut self,
         (from, to): (usize, usize),
         at: u64,
-        said: Said,
+        said: LinkMessage,
         random: &mut Random,
     ) -> bool {
         if self.isolated.contains(&from) || self.isolated.contains(&to) {
@@ -63,7 +63,7 @@ impl Links {
     ///
     /// # Panics
     /// If there is none.
-    pub(super) fn take(&mut self, way: (usize, usize)) -> Said {
+    pub(super) fn take(&mut self, way: (usize, usize)) -> LinkMessage {
         let link = self.links.get_mut(&way).expect("a connection");
         link.under_way.pop_front().expect("a message on its way").1
     }

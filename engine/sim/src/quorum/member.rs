@@ -5,14 +5,14 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use engine::base::{Instant, VoterId};
-use engine::metadata::{Belongs, MetadataRecord, OpenError, Position, ReplicaKey, belongs, bind};
+use engine::metadata::{MetadataRecord, OpenError, Position, QuorumMembership, ReplicaKey, belongs, bind};
 use engine::quorum::{
     CommittedMetadata, MetadataCatchUpError, QuorumMember as Part, RaftMessage, Voter, VoterError,
 };
 
 use crate::disk::SimDisk;
-use crate::faults::{CutAt, Side};
-use crate::inode::Harm;
+use crate::faults::{CrashPoint, StepSide};
+use crate::inode::PageCorruption;
 use crate::node::POOL_BYTES;
 use crate::world::World;
 
@@ -27,7 +27,7 @@ pub(super) enum Input {
 }
 
 /// How a member's work ended.
-pub(super) enum Settled {
+pub(super) enum SettleOutcome {
     /// It is done.
     Done,
     /// The disk failed, and it goes on.
@@ -79,14 +79,14 @@ impl Member {
         let (disk, own, founders) = (self.world.disk(POOL_BYTES), self.key, founders.to_vec());
         let opened = self.world.run_until_cut(async move {
             let voters = match belongs(&disk).await? {
-                Belongs::Nowhere => {
+                QuorumMembership::Nowhere => {
                     let voters = if founders.contains(&own) { founders } else { Vec::new() };
                     bind(&disk, &voters).await?;
                     voters
                 }
-                Belongs::Alone => vec![own],
-                Belongs::Observes => Vec::new(),
-                Belongs::To(voters) => voters,
+                QuorumMembership::Alone => vec![own],
+                QuorumMembership::Observes => Vec::new(),
+                QuorumMembership::To(voters) => voters,
             };
             Part::open(disk, own, &voters).await
         });
@@ -122,16 +122,16 @@ impl Member {
 
     /// The n-th step from now that changes its disk is its last.
     pub(super) fn stop_at(&self, step: u64) {
-        let side = if self.world.random(crate::Random::coin) { Side::Before } else { Side::After };
-        self.world.cut_at(Some(CutAt { step: self.world.persist_steps() + step, side }));
+        let side = if self.world.random(crate::Random::coin) { StepSide::Before } else { StepSide::After };
+        self.world.cut_at(Some(CrashPoint { step: self.world.persist_steps() + step, side }));
     }
 
     /// Lets it do its work at this time, µs. What it says, and when; and how it ended.
     ///
     /// # Errors
     /// It cannot go on.
-    pub(super) fn settle(&mut self, now: u64) -> Result<(Vec<(u64, RaftMessage)>, Settled), String> {
-        let Some(mut part) = self.part.take() else { return Ok((Vec::new(), Settled::Stopped)) };
+    pub(super) fn settle(&mut self, now: u64) -> Result<(Vec<(u64, RaftMessage)>, SettleOutcome), String> {
+        let Some(mut part) = self.part.take() else { return Ok((Vec::new(), SettleOutcome::Stopped)) };
         let (world, said) = (self.world.clone(), Rc::new(RefCell::new(Vec::new())));
         let began = world.now().mono.0;
         let passed = move |world: &World| now + (world.now().mono.0 - began) / 1_000;
@@ -156,14 +156,14 @@ impl Member {
         });
         self.busy_until = passed(&world);
         let said = said.take();
-        let Some((part, settled, taken)) = done else { return Ok((said, Settled::Stopped)) };
+        let Some((part, settled, taken)) = done else { return Ok((said, SettleOutcome::Stopped)) };
         self.part = Some(part);
         match (settled, taken) {
             (Err(VoterError::Write(_)), _) | (Ok(()), Err(MetadataCatchUpError::Write(_))) => {
-                Ok((said, Settled::Failed))
+                Ok((said, SettleOutcome::Failed))
             }
             // Somebody else was first to tell it.
-            (Ok(()), Ok(()) | Err(MetadataCatchUpError::Gap { .. })) => Ok((said, Settled::Done)),
+            (Ok(()), Ok(()) | Err(MetadataCatchUpError::Gap { .. })) => Ok((said, SettleOutcome::Done)),
             (Err(error), _) => Err(format!("voter {}: {error}", self.id)),
             (_, Err(error)) => Err(format!("{} was told: {error}", self.id)),
         }
@@ -190,7 +190,7 @@ impl Member {
         let Some((name, bytes)) = logs.into_iter().next_back() else { return false };
         let written = engine::metadata::storage::scan(&bytes).map_or(0, |scan| scan.last);
         let blocks = written / engine::io::BLOCK as u64;
-        if blocks == 0 || !self.world.harm(&name, (draw % blocks) as usize, Harm::Zeros) {
+        if blocks == 0 || !self.world.harm(&name, (draw % blocks) as usize, PageCorruption::Zeros) {
             return false;
         }
         self.is_damaged = true;

@@ -17,7 +17,7 @@
 //! - Committed entries are never lost, and every later leader has them.
 //! - Once faults stop, the quorum converges on one leader and one image, and accepts changes.
 
-mod facts;
+mod invariants;
 mod links;
 mod member;
 mod plan;
@@ -26,10 +26,10 @@ mod voters;
 
 pub use plan::{Act, Plan};
 
-use crate::run::keep::Keep;
-use crate::run::{Outcome, Planned};
+use crate::run::keep::ActSelection;
+use crate::run::{Outcome, SimulationPlan};
 
-impl Planned for Plan {
+impl SimulationPlan for Plan {
     fn world_seed(&self) -> u64 {
         self.seed
     }
@@ -42,7 +42,7 @@ impl Planned for Plan {
         self.ops.get(act).is_some_and(|op| matches!(op.act, Act::Crash { .. }))
     }
 
-    fn carry_out(&self, keep: Option<&Keep>, printed: bool) -> Outcome {
+    fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {
         run::run(self, keep, printed)
     }
 }

@@ -10,14 +10,14 @@ use engine::quorum::{
 };
 use uuid::Uuid;
 
-use super::facts::Facts;
-use super::links::{Links, Said};
-use super::member::{Input, Member, Settled};
+use super::invariants::InvariantChecker;
+use super::links::{LinkMessage, Links};
+use super::member::{Input, Member, SettleOutcome};
 use super::plan::{Act, Plan};
 use super::voters::{Voters, other_directory};
 use crate::random::Random;
 use crate::run::Outcome;
-use crate::run::keep::Keep;
+use crate::run::keep::ActSelection;
 use crate::run::story::Story;
 
 /// A voter is told so often that time passes, µs: as a busy core is.
@@ -35,7 +35,7 @@ const ASKS_PPM: u32 = 500_000;
 /// Every so many changes one is longer than a block of the log, and than what voters keep in memory for each other.
 const LONG_EVERY: u64 = 9;
 
-pub(super) fn run(plan: &Plan, keep: Option<&Keep>, printed: bool) -> Outcome {
+pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let mut run = Run::new(plan, printed);
     let failure = run.all(plan, keep).err();
     run.story.elections += run.facts.elections();
@@ -48,7 +48,7 @@ struct Run {
     voters: Voters,
     ticks: Vec<u64>,
     links: Links,
-    facts: Facts,
+    facts: InvariantChecker,
     random: Random,
     /// Changes that somebody waits for: by which voter, and where.
     asked: Vec<(usize, Position)>,
@@ -73,7 +73,7 @@ impl Run {
             voters: Voters::new(&founders),
             founders,
             links: Links::default(),
-            facts: Facts::default(),
+            facts: InvariantChecker::default(),
             random,
             asked: Vec::new(),
             changes: 0,
@@ -84,7 +84,7 @@ impl Run {
         }
     }
 
-    fn all(&mut self, plan: &Plan, keep: Option<&Keep>) -> Result<(), String> {
+    fn all(&mut self, plan: &Plan, keep: Option<&ActSelection>) -> Result<(), String> {
         for (number, op) in plan.ops.iter().enumerate() {
             self.pass(op.after)?;
             if keep.is_none_or(|keep| keep.acts.contains(&number)) {
@@ -266,8 +266,8 @@ impl Run {
             return self.cut(way.0, way.1);
         }
         let message = match said {
-            Said::Vote(message) => message,
-            Said::News(committed) => {
+            LinkMessage::Vote(message) => message,
+            LinkMessage::News(committed) => {
                 self.note(&[way.0 as u64, way.1 as u64], || format!("{way:?}: what is committed"));
                 return self.members[way.1].inbox.push_back(Input::Told(committed));
             }
@@ -337,7 +337,7 @@ impl Run {
         let committed = entries
             .map_or_else(|| CommittedMetadata::snapshot(source.durable_image()), CommittedMetadata::Entries);
         if committed != CommittedMetadata::Entries(Vec::new()) {
-            self.links.send((other, one), self.now, Said::News(committed), &mut self.random);
+            self.links.send((other, one), self.now, LinkMessage::News(committed), &mut self.random);
         }
     }
 
@@ -376,7 +376,7 @@ impl Run {
             self.facts.said(&message)?;
             // It may be meant for somebody whose disk is gone.
             if let Some(to) = self.members.iter().position(|member| member.id == message.to) {
-                self.links.send((voter, to), at, Said::Vote(message), &mut self.random);
+                self.links.send((voter, to), at, LinkMessage::Vote(message), &mut self.random);
             }
         }
         if self.members[voter].part.is_some() && voted != self.members[voter].voter().is_some() {
@@ -384,17 +384,17 @@ impl Run {
             self.note(&[voter as u64], || format!("{voter} votes: {}", !voted));
         }
         match how {
-            Settled::Stopped => {
+            SettleOutcome::Stopped => {
                 self.story.stops_at_steps += 1;
                 self.stop(voter);
                 return Ok(());
             }
-            Settled::Failed => {
+            SettleOutcome::Failed => {
                 self.note(&[voter as u64], || format!("{voter} could not write"));
                 self.story.faults += 1;
                 self.asked.retain(|(asked, _)| *asked != voter);
             }
-            Settled::Done => {}
+            SettleOutcome::Done => {}
         }
         self.look(voter)
     }

@@ -6,7 +6,7 @@ use std::fmt;
 /// Which of a plan's acts happen, and how. Written `calm,3-7,9!`: acts 3 to 7 and 9 on a machine where nothing rare
 /// is made usual; act 9 is a crash and the start behind it is not cut short, no partition moves and nothing rots.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Keep {
+pub struct ActSelection {
     /// Their numbers, in order.
     pub acts: Vec<usize>,
     /// Of these, the crashes with a start that nothing disturbs.
@@ -15,15 +15,15 @@ pub struct Keep {
     pub calm: bool,
 }
 
-impl Keep {
+impl ActSelection {
     /// These acts as they are.
     #[must_use]
-    pub fn acts(acts: Vec<usize>) -> Keep {
-        Keep { acts, ..Keep::default() }
+    pub fn acts(acts: Vec<usize>) -> ActSelection {
+        ActSelection { acts, ..ActSelection::default() }
     }
 }
 
-impl fmt::Display for Keep {
+impl fmt::Display for ActSelection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
         if self.calm {
@@ -44,12 +44,12 @@ impl fmt::Display for Keep {
     }
 }
 
-impl std::str::FromStr for Keep {
+impl std::str::FromStr for ActSelection {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Keep, String> {
+    fn from_str(text: &str) -> Result<ActSelection, String> {
         let number = |t: &str| t.trim().parse::<usize>().map_err(|_| format!("invalid action number `{t}`"));
-        let mut keep = Keep::default();
+        let mut keep = ActSelection::default();
         for part in text.split(',').filter(|p| !p.is_empty()) {
             if part == "calm" {
                 keep.calm = true;

@@ -7,10 +7,10 @@ use engine::config::TopicSettings;
 use engine::io::Disk;
 use engine::record::BatchHeader;
 
-use super::fold::Fold;
+use super::compaction_model::CompactionModel;
 
 /// A batch that the engine took and gave a place.
-pub(crate) struct Given {
+pub(crate) struct AcceptedBatch {
     /// Its bytes as they must be read.
     bytes: Vec<u8>,
     end: i64,
@@ -24,9 +24,9 @@ pub(crate) struct Given {
 /// One partition's truth, over all lives of the machine.
 #[derive(Default)]
 pub(crate) struct Ledger {
-    given: BTreeMap<i64, Given>,
+    given: BTreeMap<i64, AcceptedBatch>,
     /// Of a topic that is compacted: what of each batch is left.
-    fold: Option<Fold>,
+    fold: Option<CompactionModel>,
     log_start: i64,
     /// What lies below this and was not given could not be read when it was to be learnt: it is damaged.
     passed: i64,
@@ -66,7 +66,7 @@ impl Ledger {
             retention_bytes: retention.0,
             retention_ms: retention.1,
             retention,
-            fold: Fold::new(settings),
+            fold: CompactionModel::new(settings),
             ..Ledger::default()
         }
     }
@@ -96,7 +96,8 @@ impl Ledger {
         if let Some(fold) = &mut self.fold {
             fold.give(&bytes)?;
         }
-        self.given.insert(base.0, Given { bytes, end: base.0 + records, epoch, time, promised: false });
+        self.given
+            .insert(base.0, AcceptedBatch { bytes, end: base.0 + records, epoch, time, promised: false });
         Ok(())
     }
 
@@ -144,7 +145,7 @@ impl Ledger {
 
     /// A consumer begins to read. What it is told names its read to [`Ledger::show`].
     pub(crate) fn begin_read(&mut self) -> u64 {
-        self.fold.as_mut().map_or(0, Fold::begin_read)
+        self.fold.as_mut().map_or(0, CompactionModel::begin_read)
     }
 
     /// A consumer was shown these bytes: whole batches from the one with `from` on, below `high_watermark`.
@@ -442,7 +443,7 @@ impl Ledger {
     }
 }
 
-fn bytes_of<'a>(batches: impl Iterator<Item = &'a Given>) -> u64 {
+fn bytes_of<'a>(batches: impl Iterator<Item = &'a AcceptedBatch>) -> u64 {
     batches.map(|given| given.bytes.len() as u64).sum()
 }
 

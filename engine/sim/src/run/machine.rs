@@ -9,15 +9,15 @@ use engine::base::{CoreId, JUMP_MS};
 use engine::shard::Shard;
 
 use super::Outcome;
-use super::atlas::Atlas;
-use super::keep::Keep;
-use super::life::Life;
-use super::plan::{Act, Crash, End, Plan, Rot, Scene, Weather};
+use super::fault_atlas::FaultAtlas;
+use super::incarnation::MachineIncarnation;
+use super::keep::ActSelection;
+use super::maintenance;
+use super::plan::{Act, Crash, FaultProfile, MachineSetup, Plan, Rot, StopKind};
 use super::story::Story;
-use super::topic::{Finding, Topic};
-use super::upkeep;
+use super::topic::{CheckResult, Topic};
 use crate::disk::SimDisk;
-use crate::faults::CutAt;
+use crate::faults::CrashPoint;
 use crate::random::Random;
 use crate::world::World;
 
@@ -42,20 +42,20 @@ type Verdict = Rc<RefCell<Option<String>>>;
 
 pub(super) struct Machine {
     pub(super) world: World,
-    pub(super) scene: Scene,
+    pub(super) scene: MachineSetup,
     pub(super) topics: Vec<Rc<Topic>>,
     pub(super) cores: u16,
     verdict: Verdict,
     pub(super) story: Story,
     /// What was damaged on the disk: it may be lost, but not in silence.
-    pub(super) atlas: Atlas,
+    pub(super) atlas: FaultAtlas,
     pub(super) errors: Act,
 }
 
 pub(super) const NO_ERRORS: Act = Act::Errors { eio_ppm: 0, stall_ppm: 0, only: None };
 
 /// Runs a plan, or those of its acts that are kept.
-pub(super) fn run(plan: &Plan, keep: Option<&Keep>, printed: bool) -> Outcome {
+pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let scene = if keep.is_some_and(|k| k.calm) { plan.scene.calm() } else { plan.scene.clone() };
     let mut machine = Machine::new(&scene);
     if printed {
@@ -68,7 +68,7 @@ pub(super) fn run(plan: &Plan, keep: Option<&Keep>, printed: bool) -> Outcome {
 }
 
 impl Machine {
-    fn new(scene: &Scene) -> Machine {
+    fn new(scene: &MachineSetup) -> Machine {
         let world = World::new(scene.world_seed);
         world.drift(scene.drift_ppm);
         world.faults(|f| f.lie = scene.lie);
@@ -78,13 +78,13 @@ impl Machine {
             cores: scene.cores,
             verdict: Rc::default(),
             story: Story::default(),
-            atlas: Atlas::default(),
+            atlas: FaultAtlas::default(),
             errors: NO_ERRORS,
             scene: scene.clone(),
         }
     }
 
-    fn carry_out(&mut self, plan: &Plan, keep: Option<&Keep>) -> Finding {
+    fn carry_out(&mut self, plan: &Plan, keep: Option<&ActSelection>) -> CheckResult {
         let Some(mut life) = self.start(None)? else { return Ok(()) };
         for (number, op) in plan.ops.iter().enumerate() {
             if keep.is_some_and(|keep| keep.acts.binary_search(&number).is_err()) {
@@ -114,19 +114,19 @@ impl Machine {
     }
 
     /// The machine came to a step where it was told to stop.
-    fn stopped_by_itself(&mut self, life: Life) -> Result<Option<Life>, String> {
+    fn stopped_by_itself(&mut self, life: MachineIncarnation) -> Result<Option<MachineIncarnation>, String> {
         self.story.stops_at_steps += 1;
         self.fall(true);
         drop(life);
         self.start(None)
     }
 
-    fn judge(&self) -> Finding {
+    fn judge(&self) -> CheckResult {
         self.verdict.borrow_mut().take().map_or(Ok(()), Err)
     }
 
     /// Everything is healed: the machine starts, holds what it must, and takes what is sent.
-    fn at_last(&mut self, life: Life) -> Finding {
+    fn at_last(&mut self, life: MachineIncarnation) -> CheckResult {
         self.heal();
         self.world.kill();
         self.stopped(false);
@@ -172,12 +172,12 @@ impl Machine {
         }
     }
 
-    pub(super) fn shard_of<'a>(&self, life: &'a Life, topic: &Topic) -> &'a Shard<SimDisk> {
+    pub(super) fn shard_of<'a>(&self, life: &'a MachineIncarnation, topic: &Topic) -> &'a Shard<SimDisk> {
         &life.shards[usize::from(topic.hosted.borrow().core.0)]
     }
 
     /// Lets one act happen.
-    fn act(&mut self, life: &Life, act: &Act) {
+    fn act(&mut self, life: &MachineIncarnation, act: &Act) {
         self.tell_time();
         let world = &self.world;
         let at = |topic: &usize| {
@@ -232,7 +232,7 @@ impl Machine {
                 world.faults(|f| f.stray_ppm = *ppm);
             }
             Act::StopAt { step, side } => {
-                world.cut_at(Some(CutAt { step: world.persist_steps() + step, side: *side }));
+                world.cut_at(Some(CrashPoint { step: world.persist_steps() + step, side: *side }));
             }
             Act::Crash(_) => {}
         }
@@ -245,7 +245,7 @@ impl Machine {
         self.topics.iter().for_each(|t| t.ledger.borrow_mut().told_time(times));
     }
 
-    pub(super) fn guard(&self, client: impl Future<Output = Finding> + 'static) {
+    pub(super) fn guard(&self, client: impl Future<Output = CheckResult> + 'static) {
         let verdict = self.verdict.clone();
         self.world.spawn(async move {
             if let Err(error) = client.await {
@@ -255,16 +255,16 @@ impl Machine {
     }
 
     /// Ends a life.
-    fn stop(&mut self, life: &Life, crash: &Crash) -> Finding {
+    fn stop(&mut self, life: &MachineIncarnation, crash: &Crash) -> CheckResult {
         if let Some((steps, side)) = crash.stop {
             let step = self.world.persist_steps() + steps;
-            self.world.cut_at(Some(CutAt { step, side }));
+            self.world.cut_at(Some(CrashPoint { step, side }));
         }
-        if crash.end == End::Close {
+        if crash.end == StopKind::Close {
             for shard in &life.shards {
                 let (shard, now) = (shard.clone(), self.world.now());
                 match self.world.run_until_cut(async move { shard.close(now).await }) {
-                    Some(Err(error)) if self.scene.weather == Weather::Fair => {
+                    Some(Err(error)) if self.scene.weather == FaultProfile::Fair => {
                         return Err(format!("close: {error}"));
                     }
                     Some(_) => self.story.closes += 1,
@@ -280,9 +280,9 @@ impl Machine {
             let stats = shard.stats();
             self.story.overlapped += stats.commits_overlapped;
             self.story.extents += stats.extents;
-            upkeep::judge(shard, self.scene.weather == Weather::Fair, &mut self.story)?;
+            maintenance::judge(shard, self.scene.weather == FaultProfile::Fair, &mut self.story)?;
         }
-        self.fall(crash.end != End::Kill);
+        self.fall(crash.end != StopKind::Kill);
         if let Some(spread) = crash.spread {
             self.spread(&mut Random::new(spread));
         }

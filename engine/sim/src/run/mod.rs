@@ -27,14 +27,15 @@
 //! - Corruption may lose data, but the loss is always reported.
 //! - Once faults stop, the machine accepts new records.
 
-mod atlas;
 pub mod broker;
 pub mod cluster;
-mod fold;
+mod compaction_model;
+mod fault_atlas;
+mod incarnation;
 pub mod keep;
 mod ledger;
-mod life;
 mod machine;
+mod maintenance;
 pub mod plan;
 pub mod search;
 pub mod shrink;
@@ -42,12 +43,11 @@ pub mod story;
 mod topic;
 mod topic_plan;
 pub mod transactions;
-mod upkeep;
 
 use std::time::Duration;
 
 use engine::base::Site;
-use keep::Keep;
+use keep::ActSelection;
 use plan::Plan;
 use story::Story;
 
@@ -78,7 +78,7 @@ pub struct Outcome {
 /// # Panics
 /// If an assertion of the engine fails: that is a failure of the run too.
 #[must_use]
-pub fn run(plan: &(impl Planned + ?Sized), keep: Option<&Keep>, printed: bool) -> Outcome {
+pub fn run(plan: &(impl SimulationPlan + ?Sized), keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let calm = keep.is_some_and(|keep| keep.calm);
     let sites = if calm { Sites::default() } else { Sites::draw(plan.world_seed()) };
     let (mut outcome, fired) = sites.force(plan.forced_site()).run(|| plan.carry_out(keep, printed));
@@ -87,7 +87,7 @@ pub fn run(plan: &(impl Planned + ?Sized), keep: Option<&Keep>, printed: bool) -
 }
 
 /// What a seed wants to happen, in one kind of world or another.
-pub trait Planned {
+pub trait SimulationPlan {
     /// The seed of everything that the plan leaves open.
     fn world_seed(&self) -> u64;
 
@@ -103,10 +103,10 @@ pub trait Planned {
     }
 
     /// Runs it; see [`run`].
-    fn carry_out(&self, keep: Option<&Keep>, printed: bool) -> Outcome;
+    fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome;
 }
 
-impl Planned for Plan {
+impl SimulationPlan for Plan {
     fn world_seed(&self) -> u64 {
         self.scene.world_seed
     }
@@ -119,7 +119,7 @@ impl Planned for Plan {
         self.ops.get(act).is_some_and(|op| matches!(op.act, plan::Act::Crash(_)))
     }
 
-    fn carry_out(&self, keep: Option<&Keep>, printed: bool) -> Outcome {
+    fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {
         machine::run(self, keep, printed)
     }
 }

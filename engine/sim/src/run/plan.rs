@@ -9,8 +9,8 @@ use engine::shard::ShardSettings;
 use super::Op;
 use super::machine::{BEAT, BEATS_PER_ROUND};
 use super::topic_plan::TopicPlan;
-use crate::faults::{Buggify, Lie, Side};
-use crate::inode::Harm;
+use crate::faults::{Buggify, SilentFault, StepSide};
+use crate::inode::PageCorruption;
 use crate::random::Random;
 
 /// The wall clock is set ahead or back by at most this, ms: a third of it or more is a jump.
@@ -49,7 +49,7 @@ pub(super) const OPERATIONS: [DiskOp; 12] = [
 
 /// What may go wrong in a run beside crashes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Weather {
+pub enum FaultProfile {
     /// Nothing.
     Fair,
     /// Operations fail or hang.
@@ -62,23 +62,23 @@ pub enum Weather {
 
 /// How the machine is set up.
 #[derive(Clone, Debug)]
-pub struct Scene {
+pub struct MachineSetup {
     pub(super) world_seed: u64,
     pub(super) cores: u16,
     pub(super) settings: ShardSettings,
     pub(super) cleaner: CleanerSettings,
     pub(super) topics: Vec<TopicPlan>,
-    pub(super) weather: Weather,
+    pub(super) weather: FaultProfile,
     pub(super) buggify: Buggify,
     /// What its disk says that it does, and does not.
-    pub(super) lie: Option<Lie>,
+    pub(super) lie: Option<SilentFault>,
     /// The wall clock runs faster by this, in a million.
     pub(super) drift_ppm: i64,
 }
 
 /// How a life ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
+pub enum StopKind {
     /// The power goes: what was not flushed may be gone.
     Power,
     /// `kill -9`: the kernel goes on with what it was given.
@@ -88,17 +88,17 @@ pub enum End {
 }
 
 /// A step of the disk from now on at which the machine stops.
-pub type Stop = Option<(u64, Side)>;
+pub type Stop = Option<(u64, StepSide)>;
 
 /// One crash and what comes until the machine is up again.
 #[derive(Clone, Debug)]
 pub struct Crash {
     /// How.
-    pub end: End,
+    pub end: StopKind,
     /// Where: at once, or at a step that changes the disk.
     pub stop: Stop,
     /// Recoveries that are cut short before one is not, each at a step.
-    pub recoveries: Vec<(u64, Side)>,
+    pub recoveries: Vec<(u64, StepSide)>,
     /// The partitions are spread anew, by this draw.
     pub spread: Option<u64>,
     /// What is damaged meanwhile.
@@ -115,7 +115,7 @@ impl Crash {
 /// What is damaged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "each is the file of that name")]
-pub enum Part {
+pub enum CorruptionTarget {
     Journal,
     Checkpoint,
     Segment,
@@ -126,9 +126,9 @@ pub enum Part {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rot {
     /// Of which files.
-    pub part: Part,
+    pub part: CorruptionTarget,
     /// What becomes of a page.
-    pub harm: Harm,
+    pub harm: PageCorruption,
     /// Which page, by this draw.
     pub draw: u64,
 }
@@ -162,7 +162,7 @@ pub enum Act {
     /// Writes of segments and indexes go astray or are lost this often in a million.
     Stray { ppm: u32 },
     /// The machine stops by itself before or after the n-th step from now on that changes its disk.
-    StopAt { step: u64, side: Side },
+    StopAt { step: u64, side: StepSide },
     /// The machine stops and starts again.
     Crash(Crash),
 }
@@ -170,7 +170,7 @@ pub enum Act {
 /// Everything that a seed decides before anything runs.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    pub(super) scene: Scene,
+    pub(super) scene: MachineSetup,
     /// In order.
     pub ops: Vec<Op<Act>>,
 }
@@ -248,7 +248,7 @@ impl Plan {
 
     /// The same on a disk that lies.
     #[must_use]
-    pub fn lied_to(mut self, lie: Lie) -> Plan {
+    pub fn lied_to(mut self, lie: SilentFault) -> Plan {
         self.scene.lie = Some(lie);
         self
     }
@@ -256,13 +256,13 @@ impl Plan {
     /// The first acts of a seed, without its crashes, on a machine that loses its power at one step: of the load, or
     /// of the `recovery` behind it.
     #[must_use]
-    pub fn stopped_at(seed: u64, step: u64, side: Side, recovery: bool) -> Plan {
+    pub fn stopped_at(seed: u64, step: u64, side: StepSide, recovery: bool) -> Plan {
         let mut plan = Plan::of(seed);
         plan.ops.retain(|op| !matches!(op.act, Act::Crash(_) | Act::Wait { .. }));
         plan.ops.truncate(SYSTEMATIC_ACTS);
         if recovery {
             let recoveries = vec![(step, side)];
-            let crash = Crash { end: End::Power, stop: None, recoveries, spread: Some(seed), rot: None };
+            let crash = Crash { end: StopKind::Power, stop: None, recoveries, spread: Some(seed), rot: None };
             plan.ops.push(Op { after: SETTLED, act: Act::Crash(crash) });
         } else {
             plan.ops.insert(0, Op { after: Duration::ZERO, act: Act::StopAt { step, side } });
@@ -274,22 +274,22 @@ impl Plan {
     /// Whether its disk may do worse than lose what was not flushed.
     #[must_use]
     pub fn is_rough(&self) -> bool {
-        self.scene.weather != Weather::Fair
+        self.scene.weather != FaultProfile::Fair
     }
 
     fn draw(seed: u64, rough: bool) -> Plan {
         let mut random = Random::new(seed);
-        let mut scene = Scene::draw(&mut random);
+        let mut scene = MachineSetup::draw(&mut random);
         if !rough {
-            scene.weather = Weather::Fair;
+            scene.weather = FaultProfile::Fair;
         }
-        if scene.weather == Weather::Damage {
+        if scene.weather == FaultProfile::Damage {
             // What compaction takes and what damage takes is not told apart here.
             scene.topics.iter_mut().for_each(TopicPlan::leave_uncompacted);
         }
         let mut ops = Vec::new();
         for _ in 0..random.within(3..9) {
-            if scene.weather != Weather::Fair && random.coin() {
+            if scene.weather != FaultProfile::Fair && random.coin() {
                 ops.push(Op { after: Duration::ZERO, act: scene.weather.trouble(&mut random) });
             }
             for _ in 0..random.within(0..30) {
@@ -303,17 +303,17 @@ impl Plan {
     }
 }
 
-impl Scene {
+impl MachineSetup {
     /// The same, with a clock that runs true and nothing rare made usual.
-    pub(super) fn calm(&self) -> Scene {
-        Scene { buggify: Buggify::default(), drift_ppm: 0, ..self.clone() }
+    pub(super) fn calm(&self) -> MachineSetup {
+        MachineSetup { buggify: Buggify::default(), drift_ppm: 0, ..self.clone() }
     }
 
-    fn draw(random: &mut Random) -> Scene {
+    fn draw(random: &mut Random) -> MachineSetup {
         let weather = match random.within(0..4) {
-            0 | 1 => Weather::Errors,
-            2 => Weather::Full,
-            _ => Weather::Damage,
+            0 | 1 => FaultProfile::Errors,
+            2 => FaultProfile::Full,
+            _ => FaultProfile::Damage,
         };
         let cores = random.within(1..3) as u16;
         let large = random.within(0..8) == 0;
@@ -341,8 +341,17 @@ impl Scene {
         };
         let world_seed = random.bits();
         let buggify = Buggify { few_files: world_seed.is_multiple_of(4), ..buggify };
-        let mut scene =
-            Scene { world_seed, cores, settings, cleaner, topics, weather, buggify, lie: None, drift_ppm };
+        let mut scene = MachineSetup {
+            world_seed,
+            cores,
+            settings,
+            cleaner,
+            topics,
+            weather,
+            buggify,
+            lie: None,
+            drift_ppm,
+        };
         scene.draw_upkeep(&mut random.split());
         scene
     }
@@ -376,25 +385,25 @@ impl Scene {
     }
 }
 
-impl Weather {
+impl FaultProfile {
     /// What goes wrong next.
     pub(super) fn trouble(self, random: &mut Random) -> Act {
         match self {
-            Weather::Fair => Act::Housekeep,
-            Weather::Errors if random.within(0..3) == 0 => {
+            FaultProfile::Fair => Act::Housekeep,
+            FaultProfile::Errors if random.within(0..3) == 0 => {
                 Act::Errors { eio_ppm: 0, stall_ppm: 0, only: None }
             }
-            Weather::Errors => {
+            FaultProfile::Errors => {
                 let ppm = |random: &mut Random, max: u64| random.within(0..max) as u32;
                 let eio_ppm = ppm(random, 100_000);
                 let stall_ppm = if random.within(0..4) == 0 { ppm(random, 20_000) } else { 0 };
                 let only = random.coin().then(|| OPERATIONS[random.index(OPERATIONS.len())]);
                 Act::Errors { eio_ppm, stall_ppm, only }
             }
-            Weather::Full => {
+            FaultProfile::Full => {
                 Act::Room { bytes: (random.within(0..3) > 0).then(|| random.within(0..1 << 20)) }
             }
-            Weather::Damage => {
+            FaultProfile::Damage => {
                 Act::Stray { ppm: if random.coin() { random.within(0..100_000) as u32 } else { 0 } }
             }
         }
@@ -403,12 +412,12 @@ impl Weather {
 
 impl Crash {
     /// One that such a machine may have.
-    pub(super) fn draw(weather: Weather, random: &mut Random) -> Crash {
-        let side = |random: &mut Random| if random.coin() { Side::Before } else { Side::After };
+    pub(super) fn draw(weather: FaultProfile, random: &mut Random) -> Crash {
+        let side = |random: &mut Random| if random.coin() { StepSide::Before } else { StepSide::After };
         let end = match random.within(0..10) {
-            0 => End::Close,
-            1 | 2 => End::Kill,
-            _ => End::Power,
+            0 => StopKind::Close,
+            1 | 2 => StopKind::Kill,
+            _ => StopKind::Power,
         };
         let stop = (random.within(0..3) > 0).then(|| (random.within(1..24), side(random)));
         let mut recoveries = Vec::new();
@@ -416,7 +425,7 @@ impl Crash {
             recoveries.push((random.within(1..40), side(random)));
         }
         let spread = (random.within(0..4) == 0).then(|| random.bits());
-        let rots = weather == Weather::Damage && random.coin();
+        let rots = weather == FaultProfile::Damage && random.coin();
         let rot = rots.then(|| rot(random));
         Crash { end, stop, recoveries, spread, rot }
     }
@@ -424,12 +433,16 @@ impl Crash {
 
 fn rot(random: &mut Random) -> Rot {
     let part = match random.within(0..8) {
-        0..3 => Part::Journal,
-        3 => Part::Checkpoint,
-        4..7 => Part::Segment,
-        _ => Part::Index,
+        0..3 => CorruptionTarget::Journal,
+        3 => CorruptionTarget::Checkpoint,
+        4..7 => CorruptionTarget::Segment,
+        _ => CorruptionTarget::Index,
     };
     // A start is refused where it cannot read what it needs; nothing is learnt from that.
-    let kinds = if matches!(part, Part::Journal | Part::Checkpoint) { 3 } else { Harm::ALL.len() };
-    Rot { part, harm: Harm::ALL[random.index(kinds)], draw: random.bits() }
+    let kinds = if matches!(part, CorruptionTarget::Journal | CorruptionTarget::Checkpoint) {
+        3
+    } else {
+        PageCorruption::ALL.len()
+    };
+    Rot { part, harm: PageCorruption::ALL[random.index(kinds)], draw: random.bits() }
 }

@@ -3,10 +3,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, PoisonError};
 
-use super::Planned;
+use super::SimulationPlan;
 use super::plan::Plan;
 use super::story::Story;
-use crate::faults::Side;
+use crate::faults::StepSide;
 
 /// A seed and what was wrong with it.
 pub type Failure = (u64, String);
@@ -15,7 +15,7 @@ pub type Failure = (u64, String);
 ///
 /// # Errors
 /// What was wrong.
-pub fn try_plan(plan: &(impl Planned + ?Sized)) -> Result<Story, String> {
+pub fn try_plan(plan: &(impl SimulationPlan + ?Sized)) -> Result<Story, String> {
     match catch_unwind(AssertUnwindSafe(|| super::run(plan, None, false))) {
         Ok(outcome) => outcome.failure.map_or(Ok(outcome.story), Err),
         Err(panic) => {
@@ -60,7 +60,9 @@ pub fn search(
 /// each run stops before or after another one. The sum of the stories, and what was wrong first.
 pub fn stop_everywhere(seed: u64, one: impl Fn(&Plan) -> Result<Story, String>) -> (Story, Option<String>) {
     let mut all = Story::default();
-    for (recovery, side) in [false, true].into_iter().flat_map(|r| [(r, Side::Before), (r, Side::After)]) {
+    for (recovery, side) in
+        [false, true].into_iter().flat_map(|r| [(r, StepSide::Before), (r, StepSide::After)])
+    {
         for step in 1.. {
             match one(&Plan::stopped_at(seed, step, side, recovery)) {
                 Ok(story) if story.stops_at_steps == 0 => break,

@@ -1,6 +1,6 @@
 //! Leaves out of a failing run what it does not need to fail.
 
-use super::keep::Keep;
+use super::keep::ActSelection;
 
 /// What is alike of two failures: their words without the numbers.
 #[must_use]
@@ -10,13 +10,17 @@ pub fn kind(failure: &str) -> String {
 
 /// Leaves out acts, in ever smaller pieces, and then what is not needed of those that are left, as long as `fails`
 /// says that the rest still does.
-pub fn shrink(acts: usize, is_crash: impl Fn(usize) -> bool, mut fails: impl FnMut(&Keep) -> bool) -> Keep {
+pub fn shrink(
+    acts: usize,
+    is_crash: impl Fn(usize) -> bool,
+    mut fails: impl FnMut(&ActSelection) -> bool,
+) -> ActSelection {
     let mut kept: Vec<usize> = (0..acts).collect();
     // What comes after the failure is not needed: the shortest beginning that fails.
     let (mut fewer, mut enough) = (0, acts);
     while fewer + 1 < enough {
         let middle = usize::midpoint(fewer, enough);
-        if fails(&Keep::acts(kept[..middle].to_vec())) { enough = middle } else { fewer = middle }
+        if fails(&ActSelection::acts(kept[..middle].to_vec())) { enough = middle } else { fewer = middle }
     }
     kept.truncate(enough);
     let mut piece = kept.len().div_ceil(2);
@@ -26,7 +30,7 @@ pub fn shrink(acts: usize, is_crash: impl Fn(usize) -> bool, mut fails: impl FnM
         while at < kept.len() {
             let without: Vec<usize> =
                 kept[..at].iter().chain(kept.iter().skip(at + piece)).copied().collect();
-            if fails(&Keep::acts(without.clone())) {
+            if fails(&ActSelection::acts(without.clone())) {
                 kept = without;
             } else {
                 at += piece;
@@ -34,8 +38,8 @@ pub fn shrink(acts: usize, is_crash: impl Fn(usize) -> bool, mut fails: impl FnM
         }
         piece = if piece == 1 && kept.len() < before { 1 } else { piece / 2 };
     }
-    let mut keep = Keep::acts(kept);
-    let calm = Keep { calm: true, ..keep.clone() };
+    let mut keep = ActSelection::acts(kept);
+    let calm = ActSelection { calm: true, ..keep.clone() };
     if fails(&calm) {
         keep = calm;
     }
@@ -56,7 +60,7 @@ mod tests {
     #[test]
     fn only_what_a_failure_needs_is_kept() {
         let needs = [3, 17, 40];
-        let enough = |keep: &Keep| needs.iter().all(|n| keep.acts.contains(n));
+        let enough = |keep: &ActSelection| needs.iter().all(|n| keep.acts.contains(n));
         let kept =
             shrink(100, |act| act != 40, |keep| enough(keep) && !keep.calm && !keep.plain.contains(&17));
         assert_eq!(kept.acts, needs);
@@ -65,13 +69,13 @@ mod tests {
 
     #[test]
     fn what_is_kept_is_written_and_read_back() {
-        let keep = Keep::acts(vec![0, 1, 2, 5, 8, 9]);
+        let keep = ActSelection::acts(vec![0, 1, 2, 5, 8, 9]);
         assert_eq!(keep.to_string(), "0-2,5,8-9");
         assert_eq!("0-2,5,8-9".parse(), Ok(keep));
-        let keep = Keep { acts: vec![0, 1, 2, 3], plain: [2].into(), calm: true };
+        let keep = ActSelection { acts: vec![0, 1, 2, 3], plain: [2].into(), calm: true };
         assert_eq!(keep.to_string(), "calm,0-1,2!,3");
         assert_eq!("calm,0-1,2!,3".parse(), Ok(keep));
-        assert!("0-x".parse::<Keep>().is_err());
+        assert!("0-x".parse::<ActSelection>().is_err());
     }
 
     #[test]

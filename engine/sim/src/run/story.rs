@@ -4,7 +4,7 @@ use std::fmt;
 
 use engine::base::Site;
 
-use crate::sites::Fired;
+use crate::sites::SiteCounts;
 
 macro_rules! story {
     ($($(#[$doc:meta])* $name:ident,)*) => {
@@ -13,7 +13,7 @@ macro_rules! story {
         pub struct Story {
             $($(#[$doc])* pub $name: u64,)*
             /// How often each rare way of the engine was gone.
-            pub fired: Fired,
+            pub fired: SiteCounts,
         }
 
         impl Story {

@@ -6,14 +6,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::base::{Offset, PartitionKey, ProducerEpoch, ProducerId, Signal, WallMs};
-use engine::log::{Cause, DamagedRange};
+use engine::log::{CorruptRange, CorruptionCause};
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, BatchHeader, Codec};
 use engine::shard::{
     AppendError, DeleteRecords, DeleteRecordsError, FetchError, Shard, Ticket, TruncateError,
 };
 
-use super::atlas;
+use super::fault_atlas;
 use super::ledger::{Ledger, joined};
 use super::topic_plan::{BIG_BYTES, TopicPlan, alter};
 use crate::disk::SimDisk;
@@ -46,7 +46,7 @@ const CODECS: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd]
 
 /// A batch that a producer sent.
 #[derive(Clone)]
-struct Sent {
+struct SentBatch {
     bytes: Vec<u8>,
     records: i64,
     time: i64,
@@ -55,7 +55,7 @@ struct Sent {
 }
 
 /// What a producer is asked to do.
-enum Order {
+enum ProducerCommand {
     Batches(usize, u64),
     Again(usize),
     Cut(u64),
@@ -78,14 +78,14 @@ pub(super) struct Topic {
     /// One value in so many is larger than usual.
     large_every: u64,
     next_sequence: Cell<i32>,
-    orders: RefCell<VecDeque<Order>>,
+    orders: RefCell<VecDeque<ProducerCommand>>,
     ordered: Signal,
-    unanswered: RefCell<VecDeque<Sent>>,
-    answered: RefCell<VecDeque<Sent>>,
+    unanswered: RefCell<VecDeque<SentBatch>>,
+    answered: RefCell<VecDeque<SentBatch>>,
 }
 
 /// What a client finds: nothing wrong, or what.
-pub(super) type Finding = Result<(), String>;
+pub(super) type CheckResult = Result<(), String>;
 
 impl Topic {
     pub(super) fn new(plan: &TopicPlan) -> Topic {
@@ -149,23 +149,23 @@ impl Topic {
 
     /// Has the producer send some batches, drawn from `draw`.
     pub(super) fn order(&self, batches: usize, draw: u64) {
-        self.orders.borrow_mut().push_back(Order::Batches(batches, draw));
+        self.orders.borrow_mut().push_back(ProducerCommand::Batches(batches, draw));
         self.ordered.notify();
     }
 
     /// Has the log cut, once the producer has its answers: a place by this draw.
     pub(super) fn order_cut(&self, draw: u64) {
-        self.orders.borrow_mut().push_back(Order::Cut(draw));
+        self.orders.borrow_mut().push_back(ProducerCommand::Cut(draw));
         self.ordered.notify();
     }
 
     /// Has an idempotent producer send a batch again that was acknowledged.
     pub(super) fn order_again(&self, back: usize) {
-        self.orders.borrow_mut().push_back(Order::Again(back));
+        self.orders.borrow_mut().push_back(ProducerCommand::Again(back));
         self.ordered.notify();
     }
 
-    fn next_batch(&self, world: &World, random: &mut Random) -> Sent {
+    fn next_batch(&self, world: &World, random: &mut Random) -> SentBatch {
         let mut builder = BatchBuilder::new(match self.keys {
             Some(_) if random.within(0..4) == 0 => CODECS[random.index(CODECS.len())],
             _ => Codec::None,
@@ -194,7 +194,7 @@ impl Topic {
                 }
             }
         }
-        Sent { bytes: builder.finish(), records, time, base: None }
+        SentBatch { bytes: builder.finish(), records, time, base: None }
     }
 
     /// Sends one batch and notes where it went. `None` when the machine cannot take it any more.
@@ -202,7 +202,7 @@ impl Topic {
         &self,
         world: &World,
         shard: &Shard<SimDisk>,
-        sent: &mut Sent,
+        sent: &mut SentBatch,
     ) -> Result<Option<Ticket>, String> {
         let key = self.key();
         let appended = loop {
@@ -242,7 +242,7 @@ impl Topic {
     }
 
     /// The producer: what was sent before the last crash first, in its old order; then its orders.
-    pub(super) async fn produce(self: Rc<Self>, world: World, shard: Shard<SimDisk>) -> Finding {
+    pub(super) async fn produce(self: Rc<Self>, world: World, shard: Shard<SimDisk>) -> CheckResult {
         let mut resend = self.unanswered.borrow().len();
         loop {
             let wait = self.ordered.wait();
@@ -252,19 +252,19 @@ impl Topic {
                     wait.await;
                     continue;
                 }
-                Some(Order::Again(back)) => {
+                Some(ProducerCommand::Again(back)) => {
                     if !self.send_again(&world, &shard, back).await? {
                         return Ok(());
                     }
                     continue;
                 }
-                Some(Order::Cut(draw)) => {
+                Some(ProducerCommand::Cut(draw)) => {
                     if !self.cut(&world, &shard, draw).await? {
                         return Ok(());
                     }
                     continue;
                 }
-                Some(Order::Batches(batches, draw)) => {
+                Some(ProducerCommand::Batches(batches, draw)) => {
                     let mut random = Random::new(draw);
                     // One that is larger than any buffer goes alone: its frame fits the small journals of
                     // these worlds.
@@ -376,7 +376,7 @@ impl Topic {
         shard: Shard<SimDisk>,
         at_ppm: u64,
         max_bytes: usize,
-    ) -> Finding {
+    ) -> CheckResult {
         let key = self.key();
         let told = |e: String| format!("{key}: {e}");
         let Ok(bounds) = shard.bounds(key) else { return Ok(()) };
@@ -414,7 +414,12 @@ impl Topic {
     }
 
     /// A client raises the log start, to somewhere in the log or to all that is visible.
-    pub(super) async fn delete(self: Rc<Self>, world: World, shard: Shard<SimDisk>, at_ppm: u64) -> Finding {
+    pub(super) async fn delete(
+        self: Rc<Self>,
+        world: World,
+        shard: Shard<SimDisk>,
+        at_ppm: u64,
+    ) -> CheckResult {
         let key = self.key();
         let Ok(bounds) = shard.bounds(key) else { return Ok(()) };
         let (start, end) = (bounds.log_start.0, bounds.high_watermark.0);
@@ -438,7 +443,7 @@ impl Topic {
     }
 
     /// Reads the whole partition and compares it with what was promised, as after every recovery.
-    pub(super) async fn verify(self: Rc<Self>, world: World, shard: Shard<SimDisk>) -> Finding {
+    pub(super) async fn verify(self: Rc<Self>, world: World, shard: Shard<SimDisk>) -> CheckResult {
         let key = self.key();
         let told = |e: String| format!("{key} after recovery: {e}");
         let bounds = shard.bounds(key).map_err(|e| told(e.to_string()))?;
@@ -498,17 +503,17 @@ impl Topic {
 
     /// Whether any of its files was damaged.
     pub(super) fn is_damaged(&self, world: &World) -> bool {
-        let dir = atlas::dir_of(&self.key());
+        let dir = fault_atlas::dir_of(&self.key());
         world.is_damaged(|name| name.starts_with(&dir))
     }
 
     /// Whether a range is fenced only because the disk gave an error once.
-    fn is_passing(&self, world: &World, range: &DamagedRange) -> bool {
-        range.cause == Cause::Unreadable && world.has_errors() && !self.is_damaged(world)
+    fn is_passing(&self, world: &World, range: &CorruptRange) -> bool {
+        range.cause == CorruptionCause::Unreadable && world.has_errors() && !self.is_damaged(world)
     }
 
     /// A reader is told that a range is fenced: it must hold damage, and little else.
-    fn meet(&self, world: &World, range: &DamagedRange) -> Finding {
+    fn meet(&self, world: &World, range: &CorruptRange) -> CheckResult {
         self.fenced.set(self.fenced.get() + 1);
         world.note(&[12, range.first.0 as u64, range.end.0 as u64], || {
             format!("{} fences {} to {}: {}", self.key(), range.first, range.end, range.cause.name())
@@ -520,11 +525,11 @@ impl Topic {
             let interval = u64::from(self.hosted.borrow().settings.index_interval_bytes);
             interval + 2 * self.ledger.borrow().largest()
         };
-        atlas::judge(world, &self.key(), range, most)
+        fault_atlas::judge(world, &self.key(), range, most)
     }
 
     /// Asks for an offset by time and compares it with what was written.
-    async fn verify_times(&self, world: &World, shard: &Shard<SimDisk>) -> Finding {
+    async fn verify_times(&self, world: &World, shard: &Shard<SimDisk>) -> CheckResult {
         let times = self.ledger.borrow().times();
         if times.is_empty() {
             return Ok(());

@@ -19,8 +19,8 @@ use engine::record::{BatchBuilder, BatchHeader, Codec, Records as Walk, payload}
 use engine::shard::ReplicaOffsets;
 use sim::node::{Connection, setup};
 use sim::runtime::SimRuntime;
-use sim::world::Running;
-use sim::{Harm, Net, SimNode, Universe};
+use sim::world::TaskHandle;
+use sim::{Net, PageCorruption, SimNode, Universe};
 use uuid::Uuid;
 use wire::create_topics::{self, Topic, TopicConfig};
 use wire::{ErrorCode, List, Message, Reader, Records, fetch, produce};
@@ -100,7 +100,7 @@ impl Cluster {
     }
 
     /// Starts the broker of a machine, as soon as it can.
-    pub(crate) fn starts_as(&self, machine: usize, id: i32) -> Running<Result<SimNode, String>> {
+    pub(crate) fn starts_as(&self, machine: usize, id: i32) -> TaskHandle<Result<SimNode, String>> {
         let world = self.universe.machine(machine).clone();
         let (here, net) = (world.clone(), self.universe.net().clone());
         // Rot is found within a second.
@@ -281,7 +281,7 @@ fn what_rots_on_one_broker_is_put_back_from_another() {
         let world = cluster.universe.machine(machine).clone();
         let segments = || world.files(|name| name.starts_with("topics/") && name.ends_with(".log"));
         let sound = segments();
-        assert!(world.harm(&sound[0].0, 0, Harm::Bit), "there is a block");
+        assert!(world.harm(&sound[0].0, 0, PageCorruption::Bit), "there is a block");
         assert!(segments() != sound);
         cluster.start_all();
         cluster.universe.pass(WHOLE);

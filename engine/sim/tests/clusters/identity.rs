@@ -3,14 +3,14 @@
 use engine::base::NodeId;
 use engine::node::PeerSetup;
 use sim::node::setup;
-use sim::world::Running;
+use sim::world::TaskHandle;
 use sim::{Net, SimNode};
 use uuid::Uuid;
 use wire::ErrorCode;
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 
-type Starting = Running<Result<SimNode, String>>;
+type Starting = TaskHandle<Result<SimNode, String>>;
 
 /// Starts a broker that would give a new cluster an id of its own, as a real one does.
 fn start(cluster: &Cluster, machine: usize, node: i32, peers: PeerSetup) -> Starting {

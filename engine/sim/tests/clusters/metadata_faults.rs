@@ -8,13 +8,13 @@ use engine::metadata::{Image, ReplicaKey, StoredMetadata};
 use engine::quorum::ELECTION_TIMEOUT_MAX;
 use sim::SimNode;
 use sim::node::{POOL_BYTES, setup};
-use sim::world::Running;
+use sim::world::TaskHandle;
 use wire::create_topics::{ReplicaAssignment, Topic};
 use wire::{ErrorCode, create_partitions};
 
 use crate::cluster::{Cluster, SETTLED, WHOLE, id};
 
-type Starting = Running<Result<SimNode, String>>;
+type Starting = TaskHandle<Result<SimNode, String>>;
 
 fn image(cluster: &Cluster, machine: usize) -> Image {
     cluster.nodes[machine].as_ref().expect("it runs").cores[0].catalog().image().clone()

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use engine::base::{ProducerEpoch, ProducerId};
 use engine::record::{BatchBuilder, Codec};
-use sim::world::Running;
+use sim::world::TaskHandle;
 use wire::{ErrorCode, List, Message, Reader, Records};
 use wire::{add_partitions_to_txn, find_coordinator, init_producer_id, produce};
 
@@ -60,7 +60,12 @@ fn add_partition(cluster: &Cluster, coordinator: usize, (id, epoch): Producer, i
 }
 
 /// Sends the producer's first transactional batch on a new connection.
-fn start_produce(cluster: &Cluster, machine: usize, (id, epoch): Producer, index: i32) -> Running<ErrorCode> {
+fn start_produce(
+    cluster: &Cluster,
+    machine: usize,
+    (id, epoch): Producer,
+    index: i32,
+) -> TaskHandle<ErrorCode> {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.set_producer(id, epoch, 0);
     builder.set_transactional(true);

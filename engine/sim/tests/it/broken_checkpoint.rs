@@ -6,8 +6,8 @@ use engine::base::CoreId;
 use engine::config::TopicSettings;
 use engine::io::{Disk, DiskOp, FileName, Open};
 use engine::shard::{Shard, ShardSettings};
-use sim::faults::{CutAt, Side};
-use sim::{Harm, SimDisk, World};
+use sim::faults::{CrashPoint, StepSide};
+use sim::{PageCorruption, SimDisk, World};
 
 use crate::storage::{self, batch, hosted, insist, journals, key};
 
@@ -187,7 +187,7 @@ fn a_failed_flush_is_not_blamed_for_damage_that_was_flushed_long_ago() {
             produce(&w, &shard, 1, fill, BATCH).await;
         }
         let segment = format!("topics/{}/0/{:020}.log", key(0).topic, 0);
-        assert!(w.harm(&segment, 10, Harm::Zeros));
+        assert!(w.harm(&segment, 10, PageCorruption::Zeros));
         let (read, failed) = (w.counters().segment_bytes_read, shard.stats().checkpoints_failed);
         once(&w, |f, on| f.eio_flush_of_many = on);
         while shard.stats().checkpoints_failed == failed {
@@ -273,7 +273,7 @@ fn a_checkpoint_whose_flush_failed_is_durable_before_the_other_one_is_written_ov
         world.faults(|f| f.eio_at = [sound.counters().ops - 1].into());
         assert_eq!(recovers(&world), Some(false), "seed {seed}");
         world.kill();
-        world.cut_at(Some(CutAt { step: world.persist_steps() + stopped, side: Side::After }));
+        world.cut_at(Some(CrashPoint { step: world.persist_steps() + stopped, side: StepSide::After }));
         recovers(&world);
         world.cut_at(None);
         world.crash();

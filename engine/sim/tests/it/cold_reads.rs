@@ -6,7 +6,7 @@ use engine::base::Offset;
 use engine::config::TopicSettings;
 use engine::io::BLOCK;
 use engine::shard::{ScrubLimits, Shard, ShardSettings};
-use sim::{Harm, SimDisk, World};
+use sim::{PageCorruption, SimDisk, World};
 
 use crate::storage::{batch, fills, hosted, journals, key, open, produce};
 
@@ -114,7 +114,7 @@ fn the_scrub_finds_what_rots_on_the_disk_while_readers_have_it_in_memory() {
     behind_batches((3, 600_000), true, async |w, shard| {
         assert_eq!(fills(shard, key(0)).await, [0, 1, 2]);
         let segment = w.files(|name| name.ends_with(".log")).remove(0).0;
-        assert!(w.harm(&segment, 900_000 / BLOCK, Harm::Bit));
+        assert!(w.harm(&segment, 900_000 / BLOCK, PageCorruption::Bit));
         shard.scrubber().set_scrub_limits(ScrubLimits { bytes_per_second: 64 << 20, interval_ms: 1_000_000 });
         w.run_clock(shard, Duration::from_millis(20));
         w.sleep(Duration::from_secs(2)).await;

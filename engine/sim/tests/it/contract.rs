@@ -18,7 +18,7 @@ sim::for_each_scenario!(contract_tests, on_simulated_disk);
 fn on_simulated_network(scenario: &'static str) {
     for seed in 0..20 {
         let universe = Universe::new(seed, 2);
-        let ends = links::Ends {
+        let ends = links::EndpointPair {
             here: universe.net().of(0),
             there: universe.net().of(1),
             address: Net::address(1),

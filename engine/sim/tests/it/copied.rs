@@ -9,7 +9,7 @@ use engine::config::TopicSettings;
 use engine::partition::Role;
 use engine::record::{BatchBuilder, Codec, EndMarker};
 use engine::shard::{AppendPurpose, SegmentCopyError, Shard};
-use sim::faults::{CutAt, Side};
+use sim::faults::{CrashPoint, StepSide};
 use sim::{SimDisk, World};
 
 use crate::storage::{batches, hosted, journals, key, open, produce};
@@ -130,13 +130,13 @@ fn closed_segments_are_written_once_and_the_log_goes_on_behind_them() {
 #[test]
 fn a_power_cut_at_any_step_leaves_whole_segments_and_the_rest_comes_again() {
     let mut ends = std::collections::BTreeSet::new();
-    for (step, side) in (1..).flat_map(|step| [(step, Side::Before), (step, Side::After)]) {
+    for (step, side) in (1..).flat_map(|step| [(step, StepSide::Before), (step, StepSide::After)]) {
         let (world, adopted) = (World::new(step), Rc::new(Cell::new(HAD)));
         let (w, told) = (world.clone(), adopted.clone());
         let has_ended = world.run_until_cut(async move {
             let shard = follower(&w).await;
             journal(&w, &shard, HAD).await;
-            w.cut_at(Some(CutAt { step: w.persist_steps() + step, side }));
+            w.cut_at(Some(CrashPoint { step: w.persist_steps() + step, side }));
             copy(&shard, SEGMENT, &told).await.expect("taken");
         });
         world.crash();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use engine::io::{BLOCK, Disk, DiskFault, DiskOp, FileName, Open};
 use sim::contract::POOL_BYTES;
-use sim::{Lie, SimDisk, World};
+use sim::{SilentFault, SimDisk, World};
 
 const SEEDS: u64 = 300;
 
@@ -140,7 +140,7 @@ fn unflushed_bytes_are_kept_lost_and_torn() {
 fn a_broken_flush_loses_what_it_promised() {
     let lost = |seed: &u64| {
         let world = World::new(*seed);
-        world.faults(|f| f.lie = Some(Lie::Flush));
+        world.faults(|f| f.lie = Some(SilentFault::Flush));
         let disk = world.disk(POOL_BYTES);
         world.run_until(async move {
             disk.make_dir(&FileName::new("d")).await.unwrap();

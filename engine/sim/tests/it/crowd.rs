@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use engine::base::NodeId;
 use engine::metadata::{MetadataRecord, PartitionState};
-use sim::crowd::{Crowd, REAL, Shape};
+use sim::crowd::{ClusterShape, LargeCluster, REAL};
 
-const SHAPE: Shape = Shape { brokers: 10, cores: 2, topics: 20, partitions: 1000 };
+const SHAPE: ClusterShape = ClusterShape { brokers: 10, cores: 2, topics: 20, partitions: 1000 };
 
-fn in_sync(crowd: &Crowd) -> usize {
+fn in_sync(crowd: &LargeCluster) -> usize {
     crowd.image().topics().flat_map(|topic| &topic.partitions).map(|partition| partition.isr.len()).sum()
 }
 
 #[test]
 fn at_rest_nothing_changes_and_no_connection_is_made() {
-    let crowd = Crowd::gather(1, SHAPE);
+    let crowd = LargeCluster::gather(1, SHAPE);
     let (known, before) = (crowd.image().position(), crowd.traffic());
     crowd.pass(Duration::from_secs(10));
     let after = crowd.traffic();
@@ -28,7 +28,7 @@ fn at_rest_nothing_changes_and_no_connection_is_made() {
 
 #[test]
 fn others_lead_in_the_place_of_one_that_is_gone_and_the_real_one_leads_again_behind_its_start() {
-    let mut crowd = Crowd::gather(2, SHAPE);
+    let mut crowd = LargeCluster::gather(2, SHAPE);
     assert_eq!(
         (crowd.image().led_by(NodeId(10)), crowd.image().led_by(REAL), in_sync(&crowd)),
         (100, 100, 3000)
@@ -45,7 +45,7 @@ fn others_lead_in_the_place_of_one_that_is_gone_and_the_real_one_leads_again_beh
 /// An entry of more than a MiB was forgotten as soon as it was applied: one broker's failover, in a large cluster.
 #[test]
 fn a_change_of_many_partitions_reaches_brokers_without_a_vote_as_an_entry_and_not_as_all_metadata() {
-    let crowd = Crowd::gather(3, SHAPE);
+    let crowd = LargeCluster::gather(3, SHAPE);
     let image = crowd.image();
     let (key, state) = image.topics().flat_map(|topic| topic.keyed()).next().expect("a partition");
     let change = |partition_epoch| MetadataRecord::PartitionChanged {

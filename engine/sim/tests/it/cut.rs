@@ -12,7 +12,7 @@ use engine::shard::{
     AppendError, AppendPurpose, FetchError, Isolation, KnownCorruption, PeekPosition, Shard, TruncateError,
 };
 use sim::joined;
-use sim::{Harm, SimDisk, World};
+use sim::{PageCorruption, SimDisk, World};
 
 use crate::storage::{hosted, journals, key, open, produce};
 
@@ -285,7 +285,7 @@ fn a_log_is_cut_where_damage_begins() {
     });
     world.crash();
     let segment = FileName::partition_dir(key(0)).join("00000000000000000000.log");
-    assert!(world.harm(segment.as_str(), 20, Harm::Bit));
+    assert!(world.harm(segment.as_str(), 20, PageCorruption::Bit));
     let (cut, end) = world.run(|w| async move {
         let (shard, _) = open(&w, POOL, &hosted(1, &settings()), journals(1 << 20)).await;
         let mut next = 0;

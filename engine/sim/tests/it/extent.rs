@@ -7,7 +7,7 @@ use engine::io::{BLOCK, Disk, FileName, Open};
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, BatchHeader, Codec};
 use engine::shard::{RecoveryReport, Shard, ShardSettings, Ticket};
-use sim::{Faults, Harm, Lie, SimDisk, World, recover};
+use sim::{Faults, PageCorruption, SilentFault, SimDisk, World, recover};
 
 use crate::storage::{self, hosted, key};
 
@@ -115,13 +115,13 @@ fn an_acknowledged_extent_survives_every_power_cut() {
 
 #[test]
 fn a_missing_flush_of_the_segment_is_caught() {
-    let (lost, _) = cut_after_the_acknowledgement(Some(Lie::SegmentFlush));
+    let (lost, _) = cut_after_the_acknowledgement(Some(SilentFault::SegmentFlush));
     assert!(lost > SEEDS / 5, "only {lost} of {SEEDS} power cuts took an unflushed extent");
 }
 
 /// Cuts the power after extents were acknowledged, on a disk that lies from just before their
 /// append on. Returns in how many runs one was lost, and the extents replayed in all.
-fn cut_after_the_acknowledgement(lie: Option<Lie>) -> (u64, u64) {
+fn cut_after_the_acknowledgement(lie: Option<SilentFault>) -> (u64, u64) {
     let (mut lost, mut extents) = (0, 0);
     for seed in 0..SEEDS {
         let world = World::new(seed);
@@ -178,7 +178,7 @@ fn what_replaces_an_old_segments_blocks_is_durable_with_its_frame() {
                 shard.retention().apply_retention(inner.now()).await;
                 assert!(given.len() < 500, "no batch replaced old blocks");
             }
-            inner.faults(|f| f.lie = Some(Lie::SegmentFlush));
+            inner.faults(|f| f.lie = Some(SilentFault::SegmentFlush));
             let from = shard.bounds(key(0)).expect("hosted").high_watermark;
             let last: Vec<Vec<u8>> = (0..3).map(|n| batch(n, VALUE_BYTES + 100 * seed as usize)).collect();
             for bytes in &last {
@@ -295,7 +295,7 @@ fn an_extent_that_the_disk_cannot_read_stands_and_everybody_is_served() {
     world.kill();
     let segment = format!("topics/{}/0/{:020}.log", key(0).topic, 0);
     let last = given.len() * VALUE_BYTES - VALUE_BYTES / 2;
-    assert!(world.harm(&segment, last / BLOCK, Harm::Unreadable));
+    assert!(world.harm(&segment, last / BLOCK, PageCorruption::Unreadable));
     world.run(|inner| async move {
         let (shard, report) = open(&inner, &hosted).await;
         assert_eq!((report.extents_read, report.extents_torn), (1, 0));

@@ -9,8 +9,8 @@ use engine::io::{BLOCK, Disk, DiskOp, FileName, Open};
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, BatchHeader, Codec};
 use engine::shard::{DeleteRecords, RecoveryError, ScrubLimits, Shard, ShardSettings};
-use sim::faults::{CutAt, Side};
-use sim::{Harm, Recovered, SimDisk, World, recover};
+use sim::faults::{CrashPoint, StepSide};
+use sim::{PageCorruption, Recovered, SimDisk, World, recover};
 
 use crate::storage::{self, key};
 
@@ -115,14 +115,14 @@ fn a_lane_does_not_go_on_where_the_other_failed_to_begin_a_journal_file() {
 fn a_partition_that_moves_is_there_wherever_its_recovery_stops() {
     const STEPS: u64 = 60;
     let mut stopped = 0;
-    for (step, side) in (1..STEPS).flat_map(|step| [(step, Side::Before), (step, Side::After)]) {
+    for (step, side) in (1..STEPS).flat_map(|step| [(step, StepSide::Before), (step, StepSide::After)]) {
         let world = World::new(823 + step);
         world.run(|inner| async move {
             let shard = open(&inner, 20_000).await;
             storage::produce(&inner, &shard, key(0), &batch(1_000, 6_000)).await;
         });
         world.kill();
-        world.cut_at(Some(CutAt { step: world.persist_steps() + step, side }));
+        world.cut_at(Some(CrashPoint { step: world.persist_steps() + step, side }));
         let inner = world.clone();
         let up = world.run_until_cut(async move { drop(open_on(&inner, 20_000, CoreId(1)).await) });
         stopped += u64::from(up.is_none());
@@ -147,7 +147,7 @@ fn a_partition_that_moves_is_there_without_any_one_checkpoint_of_its_new_core() 
             world.run(|inner| async move { append(&inner, &open(&inner, 20_000).await, 6_000).await });
             world.kill();
             for (number, step) in [first, second].into_iter().enumerate().filter(|(_, step)| *step > 0) {
-                world.cut_at(Some(CutAt { step: world.persist_steps() + step, side: Side::After }));
+                world.cut_at(Some(CrashPoint { step: world.persist_steps() + step, side: StepSide::After }));
                 let inner = world.clone();
                 let up = world.run_until_cut(async move { drop(open_on(&inner, 20_000, CoreId(1)).await) });
                 stopped[number] += u64::from(up.is_none());
@@ -155,7 +155,7 @@ fn a_partition_that_moves_is_there_without_any_one_checkpoint_of_its_new_core() 
             }
             let bad = format!("cores/1/checkpoint-{slot}");
             if world.files(|name| name == bad).iter().any(|(_, bytes)| !bytes.is_empty()) {
-                harmed += u64::from(world.harm(&bad, 0, Harm::Bit));
+                harmed += u64::from(world.harm(&bad, 0, PageCorruption::Bit));
             }
             match world.run(|inner| async move { recovered_on(&inner, 20_000, CoreId(1)).await }) {
                 Ok(recovered) => {
@@ -213,7 +213,7 @@ fn a_checkpoint_that_a_killed_broker_did_not_flush_is_flushed_before_the_other_i
         world.run(|inner| async move { append(&inner, &open(&inner, 20_000).await, 500).await });
         world.kill();
         for (cut, ends) in [(step, World::kill as fn(&World)), (recovery, World::crash)] {
-            world.cut_at(Some(CutAt { step: world.persist_steps() + cut, side: Side::Before }));
+            world.cut_at(Some(CrashPoint { step: world.persist_steps() + cut, side: StepSide::Before }));
             let inner = world.clone();
             let up = world.run_until_cut(async move { drop(open(&inner, 20_000).await) });
             stopped += u64::from(up.is_none());
@@ -376,7 +376,10 @@ fn what_a_start_found_void_does_not_come_back_with_the_next() {
             world.pass(Duration::from_micros(50));
         }
         world.faults(|f| f.eio_ppm = 0);
-        world.cut_at(Some(CutAt { step: world.persist_steps() + 1 + run % STEPS, side: Side::Before }));
+        world.cut_at(Some(CrashPoint {
+            step: world.persist_steps() + 1 + run % STEPS,
+            side: StepSide::Before,
+        }));
         world.pass(Duration::from_millis(60));
         stopped += u64::from(world.is_cut());
         world.kill();
@@ -407,7 +410,7 @@ fn damage_below_the_log_start_keeps_no_reader_from_what_is_above_it() {
         });
         world.crash();
         let segment = world.files(|name| name.ends_with(".log")).remove(0).0;
-        assert!(world.harm(&segment, page, Harm::Zeros));
+        assert!(world.harm(&segment, page, PageCorruption::Zeros));
         world.run(|inner| async move {
             let shard = open(&inner, 60_000).await;
             for from in 2..6 {
@@ -424,7 +427,7 @@ fn a_journal_file_whose_header_was_lost_is_read_all_the_same() {
     let world = World::new(7);
     world.run(|inner| async move { append(&inner, &open(&inner, 20_000).await, 600).await });
     world.crash();
-    assert!(world.harm("cores/0/journal-00000000", 0, Harm::Zeros));
+    assert!(world.harm("cores/0/journal-00000000", 0, PageCorruption::Zeros));
     let end = world.run(|inner| async move { open(&inner, 20_000).await.bounds(key(0)).expect("hosted") });
     assert_eq!(end.high_watermark, Offset(1));
 }
@@ -441,7 +444,7 @@ fn a_journal_that_is_kept_for_its_damage_stays_and_every_start_tells_of_it() {
         }
     });
     world.crash();
-    assert!(world.harm("cores/1/journal-00000000", 1, Harm::Bit));
+    assert!(world.harm("cores/1/journal-00000000", 1, PageCorruption::Bit));
     let mut told = Vec::new();
     for _ in 0..3 {
         let report = world.run(|inner| async move {
@@ -478,7 +481,7 @@ fn an_index_that_leads_behind_the_end_of_its_segment_is_not_followed() {
             shard.close(inner.now()).await.expect("closed");
         });
         world.crash();
-        assert!(world.harm(&index, 0, Harm::Bit), "there is one");
+        assert!(world.harm(&index, 0, PageCorruption::Bit), "there is one");
         world.run(|inner| async move {
             let shard = open(&inner, 20_000).await;
             for from in 0..BATCHES {

@@ -5,7 +5,7 @@ use engine::config::TopicSettings;
 use engine::io::{BLOCK, Disk, FileName, Open};
 use engine::partition::HostedPartition;
 use engine::shard::{RecoveryError, Shard, ShardSettings};
-use sim::faults::{CutAt, Side};
+use sim::faults::{CrashPoint, StepSide};
 use sim::{Recovered, SimDisk, World, recover};
 
 use crate::storage::{journals, key, keyed, on_core, produce};
@@ -143,7 +143,7 @@ fn a_start_that_is_cut_while_it_removes_a_core_leaves_no_gap() {
     for frames in [12, 20, 28] {
         for step in 1..50 {
             let world = after_frames(step, frames);
-            world.cut_at(Some(CutAt { step: world.persist_steps() + step, side: Side::Before }));
+            world.cut_at(Some(CrashPoint { step: world.persist_steps() + step, side: StepSide::Before }));
             let inner = world.clone();
             let first = world.run_until_cut(async move {
                 recover(&inner.disk(8 * MIB), &hosted(), 1, inner.now()).await.map(drop)

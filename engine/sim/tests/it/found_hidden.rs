@@ -8,8 +8,8 @@ use engine::io::{BLOCK, Disk, DiskOp, FileName, Open};
 use engine::log::index::{AbortedTxn, Entry};
 use engine::record::{BatchBuilder, Codec};
 use engine::shard::{DeleteRecords, FetchError, Marker, RecoveryError, Shard, TruncateError};
-use sim::faults::{CutAt, Side};
-use sim::{Harm, SimDisk, World};
+use sim::faults::{CrashPoint, StepSide};
+use sim::{PageCorruption, SimDisk, World};
 
 use crate::storage::{self, hosted, journals, key, produce};
 
@@ -181,7 +181,7 @@ fn a_reader_whose_index_entry_is_damaged_comes_past_what_cannot_be_read_below() 
         });
         world.crash();
         let index = FileName::partition_dir(key(0)).join(format_args!("{:020}.index", 0));
-        assert!(world.harm(index.as_str(), 0, Harm::Bit));
+        assert!(world.harm(index.as_str(), 0, PageCorruption::Bit));
         make_unreadable(&world, 0, "log", 1);
         let last = Offset(SEGMENT_BATCHES - 1);
         let read = world.run(async move |w| open(&w).await.read(key(0), last, 1, true).await.map(|f| f.next));
@@ -215,13 +215,13 @@ fn a_cut_that_one_start_carried_out_is_not_void_for_the_next() {
                 inner.sleep(Duration::from_micros(5)).await;
             }
             inner.faults(|f| f.eio_ppm = 0);
-            inner.cut_at(Some(CutAt { step: inner.persist_steps() + killed, side: Side::Before }));
+            inner.cut_at(Some(CrashPoint { step: inner.persist_steps() + killed, side: StepSide::Before }));
             inner.sleep(Duration::from_secs(5)).await;
         });
         world.kill();
         let journal = FileName::new(format!("cores/0/journal-{unread:08}"));
         world.faults(|f| f.bad_blocks.entry(journal).or_default().extend([0]));
-        world.cut_at(Some(CutAt { step: world.persist_steps() + stopped, side: Side::After }));
+        world.cut_at(Some(CrashPoint { step: world.persist_steps() + stopped, side: StepSide::After }));
         let inner = world.clone();
         // It is refused where no first frame tells what the header said.
         world.run_until_cut(async move { drop(start(&inner).await) });

@@ -7,8 +7,8 @@ use engine::config::{Cleanup, TopicSettings};
 use engine::io::BLOCK;
 use engine::partition::HostedPartition;
 use engine::shard::{AppendError, KnownCorruption, RecoveryError, RecoveryReport, Shard, ShardSettings};
-use sim::faults::{CutAt, Side};
-use sim::{Harm, SimDisk, World};
+use sim::faults::{CrashPoint, StepSide};
+use sim::{PageCorruption, SimDisk, World};
 
 use crate::storage::{self, journals, key, keyed as batch, produce};
 
@@ -73,7 +73,7 @@ fn an_extent_that_a_start_found_torn_does_not_come_back() {
             (shard.bounds(key(0)).expect("hosted").high_watermark, report.extents_torn)
         });
         world.crash();
-        if extents_torn == 0 || !world.harm(&format!("cores/0/checkpoint-{slot}"), 0, Harm::Zeros) {
+        if extents_torn == 0 || !world.harm(&format!("cores/0/checkpoint-{slot}"), 0, PageCorruption::Zeros) {
             continue;
         }
         torn += 1;
@@ -133,7 +133,7 @@ fn a_segment_is_compacted_when_neither_checkpoint_has_it_open() {
         let (inner, partitions) = (world.clone(), hosted.clone());
         let cut = world.run_until_cut(async move {
             let (shard, _) = open(&inner, &partitions).await.expect("a power cut");
-            inner.cut_at(Some(CutAt { step: inner.persist_steps() + step, side: Side::Before }));
+            inner.cut_at(Some(CrashPoint { step: inner.persist_steps() + step, side: StepSide::Before }));
             inner.run_cleaner(&shard);
             while shard.stats().compactions == 0 {
                 inner.sleep(Duration::from_millis(10)).await;
@@ -142,7 +142,7 @@ fn a_segment_is_compacted_when_neither_checkpoint_has_it_open() {
         stopped += u64::from(cut.is_none());
         world.cut_at(None);
         world.crash();
-        if !world.harm(&format!("cores/0/checkpoint-{slot}"), 0, Harm::Zeros) {
+        if !world.harm(&format!("cores/0/checkpoint-{slot}"), 0, PageCorruption::Zeros) {
             continue;
         }
         let (inner, partitions) = (world.clone(), hosted.clone());
@@ -177,7 +177,7 @@ fn a_damaged_frame_with_the_last_of_a_partition_gives_no_offset_again() {
         }
     });
     world.crash();
-    assert!(world.harm("cores/0/journal-00000000", 2, Harm::Bit));
+    assert!(world.harm("cores/0/journal-00000000", 2, PageCorruption::Bit));
     // It is told by the next start, and by those that find the journal covered.
     for _ in 0..2 {
         let (inner, all) = (world.clone(), hosted.clone());

@@ -9,8 +9,8 @@ use engine::config::{Cleanup, TopicSettings};
 use engine::io::{DiskOp, DiskResult};
 use engine::partition::HostedPartition;
 use engine::shard::{AppendPurpose, Checkpoint, DeleteRecords, RecoveryError, Shard, ShardSettings};
-use sim::faults::{CutAt, Side};
-use sim::{Harm, Recovered, SimDisk, World, recover};
+use sim::faults::{CrashPoint, StepSide};
+use sim::{PageCorruption, Recovered, SimDisk, World, recover};
 
 use crate::storage::{self, journals, key, keyed as batch, on_core, produce};
 
@@ -87,8 +87,8 @@ fn a_start_that_is_cut_behind_its_checkpoint_leaves_word_of_the_damage() {
     let mut cut = 0;
     for step in 1..40 {
         let world = after_frames(step, 3);
-        assert!(world.harm("cores/0/journal-00000000", 1, Harm::Bit));
-        world.cut_at(Some(CutAt { step: world.persist_steps() + step, side: Side::Before }));
+        assert!(world.harm("cores/0/journal-00000000", 1, PageCorruption::Bit));
+        world.cut_at(Some(CrashPoint { step: world.persist_steps() + step, side: StepSide::Before }));
         let inner = world.clone();
         let first = world.run_until_cut(async move { start(&inner, Cleanup::Delete).await.map(drop) });
         cut += u64::from(first.is_none());
@@ -108,7 +108,7 @@ fn a_start_without_its_newer_checkpoint_ends_where_the_journal_does_not_reach_ba
     for frames in 10..60 {
         for slot in 0..2 {
             let world = after_frames(frames as u64, frames);
-            if !world.harm(&format!("cores/0/checkpoint-{slot}"), 0, Harm::Bit) {
+            if !world.harm(&format!("cores/0/checkpoint-{slot}"), 0, PageCorruption::Bit) {
                 continue;
             }
             match recovered(&world) {
@@ -132,7 +132,7 @@ fn a_frame_in_the_place_of_an_earlier_one_costs_only_that_one() {
     const FRAMES: usize = 5;
     for seed in 0..60 {
         let world = after_frames(seed, FRAMES);
-        assert!(world.harm("cores/0/journal-00000000", 2, Harm::Astray));
+        assert!(world.harm("cores/0/journal-00000000", 2, PageCorruption::Astray));
         let report = recovered(&world).expect("recovery").report;
         assert_eq!((report.frames_corrupt, report.frames), (1, FRAMES as u64 - 1), "seed {seed}");
     }
@@ -152,7 +152,7 @@ fn behind_a_damaged_frame_the_log_ends_where_it_would_without_the_damage() {
             }
         });
         world.crash();
-        assert!(world.harm("cores/0/journal-00000000", 1, Harm::Bit));
+        assert!(world.harm("cores/0/journal-00000000", 1, PageCorruption::Bit));
         let report = recovered(&world).expect("recovery").report;
         assert!(!report.partitions_quarantined.contains(&relaxed()), "seed {seed}: {report:?}");
     }
@@ -183,7 +183,7 @@ fn after_deletes(seed: u64, before: &[i64]) -> Recovered {
             time.sleep(Duration::from_millis(1)).await;
         }
     });
-    world.cut_at(Some(CutAt { step: world.persist_steps() + 1 + seed % 16, side: Side::Before }));
+    world.cut_at(Some(CrashPoint { step: world.persist_steps() + 1 + seed % 16, side: StepSide::Before }));
     world.pass(Duration::from_millis(60));
     drop(shard);
     world.crash();
@@ -224,7 +224,7 @@ fn what_was_deleted_from_a_log_that_damage_ends_stays_deleted() {
         assert_eq!(deleted, [Ok(Offset(4))]);
     });
     world.crash();
-    assert!(world.harm("cores/0/journal-00000000", 3, Harm::Bit));
+    assert!(world.harm("cores/0/journal-00000000", 3, PageCorruption::Bit));
     let recovered = recovered(&world).expect("recovery");
     assert_eq!(recovered.report.partitions_quarantined, [durable()]);
     let bounds = recovered.cores[0].bounds(durable()).expect("hosted");
@@ -244,7 +244,7 @@ fn a_frame_astray_in_another_journal_file_does_not_take_its_place() {
         }
         for (file, _) in &files {
             let world = after_frames(seed, frames);
-            assert!(world.harm(file, 1, Harm::Astray));
+            assert!(world.harm(file, 1, PageCorruption::Astray));
             tried += 1;
             let recovered = recovered(&world).expect("recovery");
             if recovered.report.frames_corrupt == 0 {
@@ -288,7 +288,7 @@ fn a_compacted_log_is_read_by_either_checkpoint() {
             }
         });
         world.crash();
-        assert!(world.harm(&format!("cores/0/checkpoint-{slot}"), 0, Harm::Zeros));
+        assert!(world.harm(&format!("cores/0/checkpoint-{slot}"), 0, PageCorruption::Zeros));
         let read = world.run(|inner| async move {
             let shard = open(&inner, Cleanup::Compact).await;
             read_all(&shard).await
@@ -342,7 +342,7 @@ fn a_reader_without_the_index_comes_past_damage_that_lies_below() {
         drop(shard.close(inner.now()).await);
     });
     world.crash();
-    assert!(world.harm(&format!("topics/{}/0/{:020}.log", durable().topic, 0), 0, Harm::Zeros));
+    assert!(world.harm(&format!("topics/{}/0/{:020}.log", durable().topic, 0), 0, PageCorruption::Zeros));
     let read = world.run(|inner| async move {
         let shard = open(&inner, Cleanup::Delete).await;
         let mut first = true;
@@ -376,7 +376,7 @@ fn frames_that_a_kept_journal_calls_void_stay_void() {
             world.pass(Duration::from_micros(50));
         }
         world.faults(|f| f.eio_ppm = 0);
-        world.cut_at(Some(CutAt { step: world.persist_steps() + 1 + seed % 12, side: Side::After }));
+        world.cut_at(Some(CrashPoint { step: world.persist_steps() + 1 + seed % 12, side: StepSide::After }));
         world.pass(Duration::from_millis(60));
         drop(shard);
         world.kill();
@@ -546,7 +546,7 @@ fn what_a_start_reads_of_a_killed_broker_stands_in_the_journal_too() {
         let end = first.end_of(durable());
         slow += u64::from(end == Some(Offset(5)));
         world.crash();
-        assert!(world.harm(&newest_checkpoint(&world), 0, Harm::Bit));
+        assert!(world.harm(&newest_checkpoint(&world), 0, PageCorruption::Bit));
         match recovered(&world) {
             Ok(second) => {
                 held += 1;
@@ -565,11 +565,11 @@ fn what_a_start_reads_of_a_killed_broker_stands_in_the_journal_too() {
 fn a_journal_that_is_kept_aside_is_in_both_checkpoints() {
     for seed in 0..20 {
         let world = after_frames(seed, 4);
-        assert!(world.harm("cores/0/journal-00000000", 3, Harm::Bit));
+        assert!(world.harm("cores/0/journal-00000000", 3, PageCorruption::Bit));
         let first = recovered(&world).expect("recovery");
         assert_eq!(first.report.frames_corrupt, 1, "seed {seed}");
         world.crash();
-        assert!(world.harm(&newest_checkpoint(&world), 0, Harm::Bit));
+        assert!(world.harm(&newest_checkpoint(&world), 0, PageCorruption::Bit));
         let second = recovered(&world).expect("recovery");
         assert!(second.report.journals_set_aside > 0, "seed {seed}");
         assert_eq!(second.end_of(durable()), first.end_of(durable()), "seed {seed}");

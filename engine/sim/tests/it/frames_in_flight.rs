@@ -9,7 +9,7 @@ use engine::config::TopicSettings;
 use engine::io::DiskOp;
 use engine::partition::HostedPartition;
 use engine::shard::{AppendError, DeleteRecords, Offline, RecoveryReport, Shard, ShardSettings, Ticket};
-use sim::{Harm, SimDisk, World, recover};
+use sim::{PageCorruption, SimDisk, World, recover};
 
 use crate::storage::{self, batch, fills, journals, key, on_core};
 
@@ -345,7 +345,10 @@ fn frames_that_a_start_found_void_are_no_damage_without_the_newer_checkpoint() {
             }
             void += 1;
             world.crash();
-            assert!(world.harm(&format!("cores/0/checkpoint-{slot}"), 0, Harm::Unreadable), "{case}");
+            assert!(
+                world.harm(&format!("cores/0/checkpoint-{slot}"), 0, PageCorruption::Unreadable),
+                "{case}"
+            );
             let (left, report) = world.run(|w| async move {
                 let (shard, report) = open(&w).await;
                 (fills(&shard, key(DURABLE)).await, report)

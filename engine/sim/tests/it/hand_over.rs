@@ -8,9 +8,9 @@ use engine::metadata::{MetadataRecord, Partition};
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, Codec};
 use engine::shard::{AppendError, FetchError, KnownCorruption, PartitionHandover, QuiescedPartition, Shard};
-use sim::faults::{CutAt, Side};
+use sim::faults::{CrashPoint, StepSide};
 use sim::node::{Connection, setup};
-use sim::{Harm, SimDisk, SimNode, World, recover};
+use sim::{PageCorruption, SimDisk, SimNode, World, recover};
 use wire::{ErrorCode, Message, Reader, find_coordinator, offset_commit, offset_fetch};
 
 use crate::node::{create, fetch_from, read_all, send, start};
@@ -194,7 +194,7 @@ fn the_state_of_a_move_that_a_crash_ended_is_never_found_again() {
             fill(&w, &shards[0], 40..60).await;
         });
         world.crash();
-        assert!(world.harm(&format!("cores/1/checkpoint-{slot}"), 0, Harm::Zeros));
+        assert!(world.harm(&format!("cores/1/checkpoint-{slot}"), 0, PageCorruption::Zeros));
         world.run(|w| async move {
             let shards = open(&w, CORES, 0).await;
             check(&w, &shards[0], 60).await;
@@ -217,7 +217,7 @@ fn a_damaged_state_of_a_move_gives_no_offset_again() {
         fill(&w, &shards[1], 5..8).await;
     });
     world.crash();
-    assert!(world.harm("cores/1/journal-00000000", 1, Harm::Bit));
+    assert!(world.harm("cores/1/journal-00000000", 1, PageCorruption::Bit));
     world.run(|w| async move {
         let shards = open(&w, CORES, 1).await;
         assert_eq!(shards[1].known_corruptions(), [KnownCorruption::Journal(key(0), Offset(5 * RECORDS))]);
@@ -249,7 +249,7 @@ fn a_crash_at_any_step_of_a_move_leaves_one_owner_with_everything() {
     let (mut cut, mut moved, mut stayed) = (0, 0, 0);
     // More steps than a move has.
     for (seed, step) in (0..5).flat_map(|seed| (0..18).map(move |step| (seed, step))) {
-        for side in [Side::Before, Side::After] {
+        for side in [StepSide::Before, StepSide::After] {
             let world = World::new(seed);
             let node = world.run_until(start(world.clone(), CORES));
             let (node, before) = world.run(|w| async move {
@@ -258,7 +258,7 @@ fn a_crash_at_any_step_of_a_move_leaves_one_owner_with_everything() {
                 for offset in 0..5 {
                     assert_eq!(send(&mut client, "orders", 0, "text").await, (ErrorCode::None, offset));
                 }
-                w.cut_at(Some(CutAt { step: w.persist_steps() + step, side }));
+                w.cut_at(Some(CrashPoint { step: w.persist_steps() + step, side }));
                 let (key, before) = place(&node, "orders");
                 node.cores[1].mover.move_partition(key, other(before));
                 (node, before)

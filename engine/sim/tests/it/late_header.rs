@@ -6,7 +6,7 @@ use engine::config::TopicSettings;
 use engine::io::{BLOCK, DiskOp};
 use engine::journal::{FileHeader, FrameHeader};
 use engine::shard::{RecoveryError, Shard, ShardSettings};
-use sim::{Faults, Harm, SimDisk, World};
+use sim::{Faults, PageCorruption, SimDisk, World};
 
 use crate::storage::{self, append, batch, fills, journals, key, on_core, produce};
 
@@ -135,7 +135,7 @@ fn it_is_not_late_over_one_that_is_damaged() {
         world.kill();
         world.run(async |w| drop(open(&w).await));
         world.crash();
-        assert!(world.harm("cores/0/journal-00000001", 0, Harm::Astray));
+        assert!(world.harm("cores/0/journal-00000001", 0, PageCorruption::Astray));
         world.run(async |w| {
             let shard = at_the_end_of_a_file(&w).await;
             w.faults(|f| f.flushes_late = SLOW);
@@ -167,7 +167,7 @@ fn the_older_checkpoint_does_not_build_on_a_file_that_was_used_again_behind_a_lo
             w.faults(|f| f.flushes_late = Duration::ZERO);
         });
         world.crash();
-        assert!(world.harm(&format!("cores/0/checkpoint-{}", seed % 2), 0, Harm::Unreadable));
+        assert!(world.harm(&format!("cores/0/checkpoint-{}", seed % 2), 0, PageCorruption::Unreadable));
         match world.run(async |w| Ok(fills(&start(&w).await?, key(DURABLE)).await.len() as u64)) {
             Ok(kept) => assert_eq!(kept, files * u64::from(FRAMES) - 1, "seed {seed}"),
             Err(RecoveryError::JournalGap { .. }) => refused += 1,

@@ -11,8 +11,8 @@ use engine::metadata::{
 };
 use engine::quorum::Voter;
 use sim::contract::POOL_BYTES;
-use sim::faults::{CutAt, Side};
-use sim::{Harm, Lie, SimDisk, World};
+use sim::faults::{CrashPoint, StepSide};
+use sim::{PageCorruption, SilentFault, SimDisk, World};
 
 type Log = Voter<SimDisk>;
 
@@ -74,7 +74,7 @@ impl Machine {
 
     /// The disk has lost a block.
     fn lose(&self, name: &str, block: usize) {
-        assert!(self.world.harm(name, block, Harm::Zeros), "{name} has no block {block}");
+        assert!(self.world.harm(name, block, PageCorruption::Zeros), "{name} has no block {block}");
     }
 
     /// These operations fail from now on, all if none is named.
@@ -270,7 +270,7 @@ fn a_log_file_that_a_killed_process_had_just_made_outlives_a_power_cut() {
             });
         };
         change_to(1);
-        world.cut_at(Some(CutAt { step: world.persist_steps() + step, side: Side::After }));
+        world.cut_at(Some(CrashPoint { step: world.persist_steps() + step, side: StepSide::After }));
         let stopped = disk();
         world.run_until_cut(async move {
             let Ok((mut log, _)) = open(stopped).await else { return };
@@ -323,11 +323,11 @@ fn lives(seed: u64, lying: bool) -> Result<u64, String> {
     let (acknowledged, tried) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
     for life in 0..6 {
         let step = world.persist_steps() + 1 + world.random(|r| r.index(40)) as u64;
-        let side = if life % 2 == 0 { Side::Before } else { Side::After };
-        world.cut_at(Some(CutAt { step, side }));
+        let side = if life % 2 == 0 { StepSide::Before } else { StepSide::After };
+        world.cut_at(Some(CrashPoint { step, side }));
         world.faults(|faults| {
             (faults.lie, faults.eio_ppm) =
-                (lying.then_some(Lie::Flush), if life % 3 == 0 { 50_000 } else { 0 });
+                (lying.then_some(SilentFault::Flush), if life % 3 == 0 { 50_000 } else { 0 });
         });
         let (w, told, sent) = (world.clone(), acknowledged.clone(), tried.clone());
         world.run_until_cut(async move {

@@ -6,7 +6,7 @@ use engine::base::TopicId;
 use engine::io::DiskOp;
 use engine::metadata::MetadataRecord;
 use engine::record::{BatchBuilder, BatchHeader, Codec};
-use sim::faults::{CutAt, Side};
+use sim::faults::{CrashPoint, StepSide};
 use sim::node::{Connection, POOL_BYTES, setup};
 use sim::{SimNode, World};
 use wire::{ErrorCode, List, Message, Reader, Records, create_topics, delete_topics, fetch, produce};
@@ -296,7 +296,7 @@ fn a_partition_that_moves_brings_along_what_only_a_journal_has() {
         });
         world.crash();
         // A start may end anywhere: the next one finds what it left.
-        world.cut_at(Some(CutAt { step: world.persist_steps() + seed, side: Side::After }));
+        world.cut_at(Some(CrashPoint { step: world.persist_steps() + seed, side: StepSide::After }));
         cut += u64::from(world.run_until_cut(start(world.clone(), 2)).is_none());
         world.crash();
         let node = world.run_until(start(world.clone(), 2));

@@ -2,10 +2,10 @@
 
 use sim::quorum;
 use sim::run::plan::Plan;
-use sim::run::{Planned, broker, cluster, run};
+use sim::run::{SimulationPlan, broker, cluster, run};
 
 #[track_caller]
-fn hold_and_repeat<P: Planned>(seeds: u64, plan: fn(u64) -> P) {
+fn hold_and_repeat<P: SimulationPlan>(seeds: u64, plan: fn(u64) -> P) {
     let mut hashes = Vec::new();
     for seed in 0..seeds {
         let [first, again] = [(); 2].map(|()| run(&plan(seed), None, false));

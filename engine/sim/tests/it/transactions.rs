@@ -8,7 +8,7 @@ use engine::io::{Disk, FileName};
 use engine::log::producers::{OPEN_MAX, ProducerError};
 use engine::record::{BatchBuilder, BatchHeader, Codec};
 use engine::shard::{AppendError, DeleteRecords, FetchError, Isolation, Marker, PeekPosition, Shard};
-use sim::run::Planned;
+use sim::run::SimulationPlan;
 use sim::run::search::try_plan;
 use sim::run::transactions::Plan;
 use sim::{SimDisk, World};

@@ -7,7 +7,7 @@ use engine::base::NodeId;
 use engine::io::Address;
 use engine::node::PeerSetup;
 use engine::peer::{PeerSendError, Secret};
-use sim::network::Broken;
+use sim::network::NetFaultCounts;
 use sim::node::setup;
 use sim::{Net, SimNode, Universe};
 use uuid::Uuid;
@@ -145,7 +145,7 @@ impl Cluster {
     }
 }
 
-fn run(seed: u64) -> (u64, Broken) {
+fn run(seed: u64) -> (u64, NetFaultCounts) {
     let mut cluster = Cluster::start(seed);
     cluster.until_whole();
     cluster.suffer();

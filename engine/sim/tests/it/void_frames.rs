@@ -7,8 +7,8 @@ use engine::base::Offset;
 use engine::config::TopicSettings;
 use engine::io::DiskOp;
 use engine::journal::FileHeader;
-use sim::faults::{CutAt, Side};
-use sim::{Harm, World, recover};
+use sim::faults::{CrashPoint, StepSide};
+use sim::{PageCorruption, World, recover};
 
 use crate::storage::{append, batch, hosted, journals, key, open, produce};
 
@@ -34,7 +34,7 @@ fn kill_during_journal_switch(seed: u64, steps: u64, acknowledged: i64) -> World
             w.sleep(Duration::from_micros(5)).await;
         }
         w.faults(|f| f.eio_ppm = 0);
-        w.cut_at(Some(CutAt { step: w.persist_steps() + steps, side: Side::Before }));
+        w.cut_at(Some(CrashPoint { step: w.persist_steps() + steps, side: StepSide::Before }));
         w.sleep(Duration::from_secs(1)).await;
     });
     world.kill();
@@ -74,12 +74,12 @@ fn a_discarded_frame_stays_discarded_when_the_next_header_becomes_unreadable() {
             let case = format!("seed {seed}, {acknowledged} acknowledged");
             let world = kill_during_journal_switch(seed, steps, acknowledged);
             assert_eq!(recovered_log_end(&world), Offset(acknowledged), "{case}");
-            assert!(world.harm(&replacement, 0, Harm::Unreadable));
+            assert!(world.harm(&replacement, 0, PageCorruption::Unreadable));
             assert_eq!(recovered_log_end(&world), Offset(acknowledged), "the frame was replayed: {case}");
 
             // Control: if no recovery has seen the header, the frame is replayed.
             let control = kill_during_journal_switch(seed, steps, acknowledged);
-            assert!(control.harm(&replacement, 0, Harm::Unreadable));
+            assert!(control.harm(&replacement, 0, PageCorruption::Unreadable));
             exercised += u32::from(recovered_log_end(&control) == Offset(acknowledged + 1));
         }
         assert!(exercised > 0, "no run left a void frame after {acknowledged} acknowledged records");

@@ -24,14 +24,14 @@ fn topic(pairs: &[(&str, &str)]) -> Result<TopicSettings, ConfigError> {
     topic::parse(&map(pairs), &BrokerSettings::default())
 }
 
-fn described(list: &[Described], name: &str) -> Described {
+fn described(list: &[DescribedSetting], name: &str) -> DescribedSetting {
     list.iter().find(|d| d.name == name).unwrap_or_else(|| panic!("{name} is described")).clone()
 }
 
 #[test]
 fn tables_are_sorted_and_their_defaults_pass_their_own_checks() {
     let (topics, groups) =
-        (topic::DEFS.iter().collect::<Vec<_>>(), own_group::DEFS.iter().collect::<Vec<_>>());
+        (topic::DEFS.iter().collect::<Vec<_>>(), group_overrides::DEFS.iter().collect::<Vec<_>>());
     for defs in [&*topics, &*groups, broker::defs()] {
         assert!(defs.is_sorted_by(|a, b| a.name < b.name));
         for def in defs {
@@ -65,7 +65,9 @@ fn what_has_no_effect_on_a_broker_says_so_and_is_altered_while_it_runs_where_kaf
 fn a_topic_default_equals_the_default_of_its_weakest_broker_name() {
     let none = BrokerSettings::default();
     // The assignor of a streams group is the first of the broker's list.
-    for def in topic::DEFS.iter().chain(own_group::DEFS).filter(|def| def.name != "streams.assignor.name") {
+    for def in
+        topic::DEFS.iter().chain(group_overrides::DEFS).filter(|def| def.name != "streams.assignor.name")
+    {
         for synonym in def.synonyms {
             let wide = broker::def(synonym.name).expect(synonym.name);
             let Some(value) = none.given(wide.name).map(|g| g.value) else { continue };
@@ -421,7 +423,7 @@ fn listeners_are_parsed_and_advertised_with_the_port_that_was_bound() {
 fn the_documentation_page_lists_each_setting() {
     let page = docs::page();
     let (tables, ignored) = page.split_once("\n## Ignored settings\n").unwrap();
-    for def in topic::DEFS.iter().chain(own_group::DEFS).chain(broker::defs().iter().copied()) {
+    for def in topic::DEFS.iter().chain(group_overrides::DEFS).chain(broker::defs().iter().copied()) {
         match def.support {
             Support::Works => assert!(tables.contains(&format!("\n| `{}` |", def.name)), "{}", def.name),
             _ => assert!(ignored.contains(&format!("`{}`", def.name)), "{}", def.name),
@@ -482,7 +484,7 @@ fn unset_of_an_unknown_name_is_taken_and_what_stands_beside_it_applies() {
     assert_eq!(topics, map(&[("retention.ms", "60000")]));
     let brokers = start.alter(&nothing, &ops("log.retention.ms")).unwrap();
     assert_eq!(brokers, map(&[("log.retention.ms", "60000")]));
-    let groups = own_group::alter(&nothing, &ops("consumer.session.timeout.ms"), &start).unwrap();
+    let groups = group_overrides::alter(&nothing, &ops("consumer.session.timeout.ms"), &start).unwrap();
     assert_eq!(groups, map(&[("consumer.session.timeout.ms", "60000")]));
 }
 

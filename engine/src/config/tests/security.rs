@@ -25,8 +25,8 @@ fn each_listener_has_its_own_security() {
     let [plain, ssl, outside] = &security.listeners[..] else { panic!("three listeners") };
     assert_eq!((plain.protocol, &plain.tls), (Protocol::Plaintext, &None));
     let keys = |of: &ListenerSecurity| match &of.tls.as_ref().unwrap().keys {
-        Store::File { path, .. } => path.clone(),
-        Store::Text(_) => panic!("they are in a file"),
+        StoreSource::File { path, .. } => path.clone(),
+        StoreSource::Text(_) => panic!("they are in a file"),
     };
     assert_eq!((keys(ssl), keys(outside)), ("/keys".to_owned(), "/other".to_owned()));
     assert_eq!(ssl.tls.as_ref().unwrap().client_auth, auth::tls::ClientAuth::Required);

@@ -11,10 +11,10 @@ use wire::stored::consumer_group::{
 };
 use wire::stored::group::{GroupKey, Key, MemberKey, RegexKey};
 
-use super::member::{ClassicFace, Holding, Matched, Member, Parts, Phase};
+use super::member::{ClassicMemberState, CurrentAssignment, MatchedTopics, Member, PartitionSet, Phase};
 use crate::base::{PartitionKey, TopicId};
 use crate::group::Protocol;
-use crate::group::desk::Record;
+use crate::group::context::Record;
 
 /// A change of a group; `Gone` names what ends.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,17 +28,17 @@ pub(crate) enum Change {
     TargetEpoch(i32),
     Target {
         member: String,
-        parts: Parts,
+        parts: PartitionSet,
     },
     TargetGone(String),
     Holding {
         member: String,
-        holding: Holding,
+        holding: CurrentAssignment,
     },
     HoldingGone(String),
     Regex {
         pattern: String,
-        matched: Matched,
+        matched: MatchedTopics,
     },
     RegexGone(String),
     /// The classic group of that name is none any more.
@@ -144,7 +144,7 @@ pub(crate) fn read<'a>(
         (Key::Target(key), None) => (key.group, Change::TargetGone(key.member.to_owned())),
         (Key::Current(key), Some(value)) => {
             let value: CurrentValue = from_bytes(value)?;
-            let holding = Holding {
+            let holding = CurrentAssignment {
                 epoch: value.member_epoch,
                 previous: value.previous_member_epoch,
                 phase: phase_of(value.state),
@@ -158,7 +158,7 @@ pub(crate) fn read<'a>(
         (Key::Regex(key), Some(value)) => {
             let value: RegexValue<'_> = from_bytes(value)?;
             let topics = value.topics.into_iter().map(str::to_owned).collect();
-            let matched = Matched { topics, version: value.version, at: value.timestamp };
+            let matched = MatchedTopics { topics, version: value.version, at: value.timestamp };
             (key.group, Change::Regex { pattern: key.pattern.to_owned(), matched })
         }
         (Key::Regex(key), None) => (key.group, Change::RegexGone(key.pattern.to_owned())),
@@ -196,7 +196,7 @@ fn member(id: &str, value: &[u8]) -> Result<Member, DecodeError> {
         name: p.name.to_owned(),
         metadata: Bytes::copy_from_slice(p.metadata),
     };
-    let classic = value.classic.map(|face| ClassicFace {
+    let classic = value.classic.map(|face| ClassicMemberState {
         session: duration(face.session_timeout_ms),
         protocols: face.supported_protocols.into_iter().map(protocol).collect(),
     });
@@ -232,7 +232,7 @@ fn phase_of(number: i8) -> Phase {
     }
 }
 
-fn by_topic(parts: &Parts) -> Vec<TopicPartitions> {
+fn by_topic(parts: &PartitionSet) -> Vec<TopicPartitions> {
     let mut list: Vec<TopicPartitions> = Vec::new();
     for key in parts {
         match list.last_mut() {
@@ -247,7 +247,7 @@ fn by_topic(parts: &Parts) -> Vec<TopicPartitions> {
     list
 }
 
-fn with_epochs(parts: &Parts, holding: &Holding) -> Vec<TopicPartitions> {
+fn with_epochs(parts: &PartitionSet, holding: &CurrentAssignment) -> Vec<TopicPartitions> {
     let mut list = by_topic(parts);
     for entry in &mut list {
         let topic = TopicId(entry.topic_id);
@@ -268,7 +268,7 @@ fn assigned_earlier(value: &CurrentValue) -> BTreeMap<PartitionKey, i32> {
     epochs.filter(|(_, epoch)| (0..value.member_epoch).contains(epoch)).collect()
 }
 
-fn of_topics(list: &[TopicPartitions]) -> Parts {
+fn of_topics(list: &[TopicPartitions]) -> PartitionSet {
     let keys = |t: &TopicPartitions| {
         let topic = TopicId(t.topic_id);
         t.partitions.iter().map(move |&index| PartitionKey { topic, index }).collect::<Vec<_>>()

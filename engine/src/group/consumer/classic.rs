@@ -9,12 +9,12 @@ use bytes::Bytes;
 use wire::stored::consumer_protocol::{Subscription, assignment_bytes};
 
 use super::change::Change;
-use super::draft::{Draft, Place, Step};
-use super::member::{ClassicFace, Holding, Member, Parts, Phase};
+use super::draft::{Draft, Step, StepContext};
+use super::member::{ClassicMemberState, CurrentAssignment, Member, PartitionSet, Phase};
 use super::state::ConsumerGroup;
 use crate::base::PartitionKey;
-use crate::group::answer::{Answer, JoinAnswer, SyncAnswer};
-use crate::group::ask::{JoinAsk, Leaver, MemberRef, SyncAsk};
+use crate::group::request::{JoinGroupRequest, LeavingMember, MemberRef, SyncGroupRequest};
+use crate::group::response::{GroupResponse, JoinGroupResponse, SyncGroupResponse};
 use crate::group::{GroupError, Protocol};
 use crate::metadata::Image;
 
@@ -23,7 +23,7 @@ pub(crate) const CONSUMER: &str = "consumer";
 
 impl ConsumerGroup {
     /// A member of the classic protocol joins, for the first time or again.
-    pub(crate) fn join(&self, ask: &JoinAsk, place: &Place<'_>) -> Result<Step, GroupError> {
+    pub(crate) fn join(&self, ask: &JoinGroupRequest, place: &StepContext<'_>) -> Result<Step, GroupError> {
         let protocol = self.agreed(ask)?;
         let subscription = Subscription::from_bytes(&protocol.metadata)
             .map_err(|_| GroupError::InconsistentGroupProtocol)?;
@@ -40,7 +40,7 @@ impl ConsumerGroup {
             id.clone()
         };
         if id.is_empty() && ask.known_id_required && ask.who.instance.is_none() {
-            let answer = Answer::Join(Err((GroupError::MemberIdRequired, own_id)));
+            let answer = GroupResponse::Join(Err((GroupError::MemberIdRequired, own_id)));
             return Ok(Step { answer: Some(answer), ..Step::default() });
         }
         let member = Member {
@@ -54,13 +54,13 @@ impl ConsumerGroup {
             principal: None,
             rebalance: ask.rebalance,
             assignor: None,
-            classic: Some(ClassicFace { session: ask.session, protocols: ask.protocols.clone() }),
+            classic: Some(ClassicMemberState { session: ask.session, protocols: ask.protocols.clone() }),
         };
         let mut step = Step { alive: Some(own_id.clone()), ..Step::default() };
         let mut holding = self.holdings.get(&own_id).cloned().unwrap_or_default();
         if let Some(old) = replaces {
             let assigned = self.holdings.get(&old.id).map(|h| h.assigned.clone()).unwrap_or_default();
-            holding = Holding { assigned, ..Holding::default() };
+            holding = CurrentAssignment { assigned, ..CurrentAssignment::default() };
             step.changes.push(Change::HoldingGone(old.id.clone()));
             step.changes.push(Change::TargetGone(old.id.clone()));
             step.changes.push(Change::MemberGone(old.id.clone()));
@@ -69,11 +69,11 @@ impl ConsumerGroup {
         let owned = if subscription.generation == holding.epoch {
             parts_of(&subscription.owned, place.image)
         } else {
-            Parts::new()
+            PartitionSet::new()
         };
         let draft = Draft { group: self, place, was: known, replaces, member, holding, step };
         let (mut step, holding) = draft.carry_on(Some(&owned)).map_err(|refusal| refusal.error)?;
-        step.answer = Some(Answer::Join(Ok(JoinAnswer {
+        step.answer = Some(GroupResponse::Join(Ok(JoinGroupResponse {
             generation: holding.epoch,
             protocol_type: CONSUMER.to_owned(),
             protocol: protocol.name.clone(),
@@ -86,7 +86,7 @@ impl ConsumerGroup {
     }
 
     /// The protocol of a member that every other one of the classic protocol has too.
-    fn agreed<'a>(&self, ask: &'a JoinAsk) -> Result<&'a Protocol, GroupError> {
+    fn agreed<'a>(&self, ask: &'a JoinGroupRequest) -> Result<&'a Protocol, GroupError> {
         let others = || {
             let others = self.members.values().filter(|m| m.id != ask.who.member);
             others.filter_map(|m| m.classic.as_ref())
@@ -110,7 +110,7 @@ impl ConsumerGroup {
     }
 
     /// Whether somebody is the member of the classic protocol that it says it is, in its epoch.
-    fn check_classic(&self, who: &MemberRef) -> Result<(&Member, &Holding), GroupError> {
+    fn check_classic(&self, who: &MemberRef) -> Result<(&Member, &CurrentAssignment), GroupError> {
         if let Some(instance) = &who.instance {
             match self.statics.get(instance) {
                 None => return Err(GroupError::UnknownMemberId),
@@ -128,7 +128,7 @@ impl ConsumerGroup {
     }
 
     /// Whether a member of the classic protocol must join again to go on.
-    fn must_rejoin(&self, id: &str, holding: &Holding) -> bool {
+    fn must_rejoin(&self, id: &str, holding: &CurrentAssignment) -> bool {
         let free = |key: &PartitionKey| !holding.assigned.contains(key) && !self.held.contains_key(key);
         match holding.phase {
             // It joins again by itself once it has given up.
@@ -142,7 +142,11 @@ impl ConsumerGroup {
     }
 
     /// What a member of the classic protocol has.
-    pub(crate) fn sync(&self, ask: &SyncAsk, image: &Image) -> Result<SyncAnswer, GroupError> {
+    pub(crate) fn sync(
+        &self,
+        ask: &SyncGroupRequest,
+        image: &Image,
+    ) -> Result<SyncGroupResponse, GroupError> {
         let (member, holding) = self.check_classic(&ask.who)?;
         let protocols = member.classic.iter().flat_map(|face| &face.protocols);
         let wanted = |p: &&Protocol| ask.protocol.as_ref().is_none_or(|name| *name == p.name);
@@ -152,7 +156,7 @@ impl ConsumerGroup {
         if self.must_rejoin(&member.id, holding) {
             return Err(GroupError::RebalanceInProgress);
         }
-        Ok(SyncAnswer {
+        Ok(SyncGroupResponse {
             protocol_type: CONSUMER.to_owned(),
             protocol: protocol.name.clone(),
             assignment: assignment_of(&protocol.metadata, &holding.assigned, image),
@@ -166,7 +170,7 @@ impl ConsumerGroup {
     }
 
     /// The member of the classic protocol that leaves.
-    pub(crate) fn leaver(&self, leaver: &Leaver) -> Result<String, GroupError> {
+    pub(crate) fn leaver(&self, leaver: &LeavingMember) -> Result<String, GroupError> {
         let id = match &leaver.instance {
             None => &leaver.member,
             Some(instance) => {
@@ -183,7 +187,7 @@ impl ConsumerGroup {
 }
 
 /// Partitions of topics that exist, by their names.
-pub(crate) fn parts_of(topics: &[(&str, Vec<i32>)], image: &Image) -> Parts {
+pub(crate) fn parts_of(topics: &[(&str, Vec<i32>)], image: &Image) -> PartitionSet {
     let keys = |(name, partitions): &(&str, Vec<i32>)| {
         let topic = image.topic(name).map(|t| (t.id, t.partitions.len() as i32));
         let wanted = partitions.clone();
@@ -196,7 +200,7 @@ pub(crate) fn parts_of(topics: &[(&str, Vec<i32>)], image: &Image) -> Parts {
 }
 
 /// Partitions as an assignment of the classic protocol, in the version of a subscription.
-pub(crate) fn assignment_of(subscription: &[u8], parts: &Parts, image: &Image) -> Bytes {
+pub(crate) fn assignment_of(subscription: &[u8], parts: &PartitionSet, image: &Image) -> Bytes {
     let version = Subscription::from_bytes(subscription).map_or(0, |s| s.version.min(3));
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for key in parts {

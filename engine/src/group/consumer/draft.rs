@@ -4,24 +4,24 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::assign::{Counts, Subscriber, assign};
+use super::assign::{Subscriber, TopicPartitionCounts, assign};
 use super::change::Change;
-use super::member::{Holding, Matched, Member, Parts};
-use super::patterns::{self, Looked, Patterns};
-use super::reconcile::{Said, Target, next};
+use super::member::{CurrentAssignment, MatchedTopics, Member, PartitionSet};
+use super::patterns::{self, Patterns, RegexLookup};
+use super::reconcile::{ReportedOwnership, Target, next};
 use super::state::ConsumerGroup;
 use super::topics::{Subscriptions, acl_identity, racks_of};
 use crate::base::{Instant, PartitionKey, TopicId, WallMs};
 use crate::config::{Assignor, GroupSettings};
 use crate::group::GroupError;
-use crate::group::answer::{Answer, Refusal};
 use crate::group::classic::Group;
-use crate::group::settings::{METADATA_REFRESH, REGEXES_PER_GROUP_MAX};
+use crate::group::limits::{METADATA_REFRESH, REGEXES_PER_GROUP_MAX};
+use crate::group::response::{GroupRejection, GroupResponse};
 use crate::metadata::{Image, Position};
 use crate::security::Authorizer;
 
 /// What a group works with beside itself.
-pub(crate) struct Place<'a> {
+pub(crate) struct StepContext<'a> {
     pub(crate) image: &'a Image,
     pub(crate) authorizer: Option<&'a Authorizer>,
     pub(crate) patterns: &'a Patterns,
@@ -42,16 +42,16 @@ pub(crate) struct Step {
     /// Who gave a sign of life.
     pub(crate) alive: Option<String>,
     /// What that member was told to have and never said that it owns.
-    pub(crate) unclaimed: Parts,
+    pub(crate) unclaimed: PartitionSet,
     /// The answer, if somebody asked.
-    pub(crate) answer: Option<Answer>,
+    pub(crate) answer: Option<GroupResponse>,
     /// The classic group that it is afterwards; its record comes behind those of the changes.
     pub(crate) becomes: Option<Box<Group>>,
 }
 
 /// What a look at the patterns came to.
 #[derive(Default)]
-struct LookedAt {
+struct RegexResolution {
     /// A pattern matches other topics than before.
     found: bool,
     /// Of some pattern it is not known yet.
@@ -61,7 +61,7 @@ struct LookedAt {
 /// A member that changes, and the group around it.
 pub(super) struct Draft<'a> {
     pub(super) group: &'a ConsumerGroup,
-    pub(super) place: &'a Place<'a>,
+    pub(super) place: &'a StepContext<'a>,
     /// As the group knows it; `None` if it is new.
     pub(super) was: Option<&'a Member>,
     /// The static member whose place it takes.
@@ -69,18 +69,21 @@ pub(super) struct Draft<'a> {
     /// As it is from now on.
     pub(super) member: Member,
     /// What it has before the step.
-    pub(super) holding: Holding,
+    pub(super) holding: CurrentAssignment,
     pub(super) step: Step,
 }
 
 impl Draft<'_> {
     /// Takes the member in as it is now: epoch, target, and what the member has then.
-    pub(super) fn carry_on(mut self, owned: Option<&Parts>) -> Result<(Step, Holding), Refusal> {
+    pub(super) fn carry_on(
+        mut self,
+        owned: Option<&PartitionSet>,
+    ) -> Result<(Step, CurrentAssignment), GroupRejection> {
         let (group, place) = (self.group, self.place);
         if self.was != Some(&self.member) {
             if place.is_full {
                 let text = "The coordinator has reached its memory limit for group members.".to_owned();
-                return Err(Refusal::new(GroupError::GroupMaxSizeReached, text));
+                return Err(GroupRejection::new(GroupError::GroupMaxSizeReached, text));
             }
             self.step.changes.push(Change::Member(Box::new(self.member.clone())));
         }
@@ -124,9 +127,9 @@ impl Draft<'_> {
         let is_own =
             |key: &PartitionKey| old.is_some_and(|h| h.assigned.contains(key) || h.revoking.contains(key));
         let target = Target { epoch: target_epoch, parts: &target };
-        let nothing = Parts::new();
+        let nothing = PartitionSet::new();
         let unclaimed = group.unclaimed.get(&self.member.id).unwrap_or(&nothing);
-        let said = Said { owned, unclaimed, waits: self.member.classic.is_some() };
+        let said = ReportedOwnership { owned, unclaimed, waits: self.member.classic.is_some() };
         let (holding, unclaimed) =
             next(&self.holding, &target, &said, |key| group.held.contains_key(key) && !is_own(key));
         if group.holdings.get(&self.member.id) != Some(&holding) {
@@ -152,10 +155,10 @@ impl Draft<'_> {
     fn look_at_patterns(
         &mut self,
         stale: bool,
-        regexes: &mut Cow<'_, BTreeMap<String, Matched>>,
-    ) -> Result<LookedAt, Refusal> {
+        regexes: &mut Cow<'_, BTreeMap<String, MatchedTopics>>,
+    ) -> Result<RegexResolution, GroupRejection> {
         let (image, wall) = (self.place.image, self.place.wall);
-        let mut looked = LookedAt::default();
+        let mut looked = RegexResolution::default();
         let was = self.was.or(self.replaces).and_then(|m| m.regex.clone());
         if was != self.member.regex
             && let Some(pattern) = &was
@@ -170,7 +173,7 @@ impl Draft<'_> {
         {
             if regexes.len() >= REGEXES_PER_GROUP_MAX {
                 let text = format!("A group may have at most {REGEXES_PER_GROUP_MAX} regular expressions.");
-                return Err(Refusal::new(GroupError::InvalidRegularExpression, text));
+                return Err(GroupRejection::new(GroupError::InvalidRegularExpression, text));
             }
             if !self.place.patterns.has(pattern) {
                 patterns::check(pattern)?;
@@ -179,16 +182,16 @@ impl Draft<'_> {
         }
         for pattern in patterns {
             let topics = match self.place.patterns.topics(&pattern) {
-                Looked::Found(topics) => topics,
-                Looked::NotYet => {
+                RegexLookup::Found(topics) => topics,
+                RegexLookup::NotYet => {
                     looked.is_partial = true;
                     continue;
                 }
-                Looked::TooMany if regexes.contains_key(&pattern) => continue,
-                Looked::TooMany => {
+                RegexLookup::TooMany if regexes.contains_key(&pattern) => continue,
+                RegexLookup::TooMany => {
                     let text =
                         "SubscribedTopicRegex matches more topics than a group may subscribe to.".to_owned();
-                    return Err(Refusal::new(GroupError::InvalidRegularExpression, text));
+                    return Err(GroupRejection::new(GroupError::InvalidRegularExpression, text));
                 }
             };
             if regexes.get(&pattern).is_some_and(|known| known.topics == *topics) {
@@ -196,7 +199,7 @@ impl Draft<'_> {
             }
             looked.found = true;
             let matched =
-                Matched { topics: topics.clone(), version: image.position().index as i64, at: wall.0 };
+                MatchedTopics { topics: topics.clone(), version: image.position().index as i64, at: wall.0 };
             regexes.to_mut().insert(pattern.clone(), matched.clone());
             self.step.changes.push(Change::Regex { pattern, matched });
         }
@@ -204,9 +207,13 @@ impl Draft<'_> {
     }
 
     /// Works the target out anew: what changes, and the member's own part of `own` so far.
-    fn assign(&self, regexes: &BTreeMap<String, Matched>, own: &Parts) -> (Vec<Change>, Parts) {
+    fn assign(
+        &self,
+        regexes: &BTreeMap<String, MatchedTopics>,
+        own: &PartitionSet,
+    ) -> (Vec<Change>, PartitionSet) {
         let (group, image) = (self.group, self.place.image);
-        let nothing = Parts::new();
+        let nothing = PartitionSet::new();
         let mut subscriptions = Subscriptions::new(image, self.place.authorizer, regexes);
         let members: Vec<(&Member, Rc<[TopicId]>)> =
             self.members().map(|m| (m, subscriptions.of(m))).collect();
@@ -224,12 +231,13 @@ impl Draft<'_> {
             .collect();
         let ids = subscribers.iter().flat_map(|s| s.topics).copied();
         let ids: BTreeSet<TopicId> = ids.collect();
-        let counts: Counts = ids.into_iter().filter_map(|id| Some((id, count(image, id)?))).collect();
+        let counts: TopicPartitionCounts =
+            ids.into_iter().filter_map(|id| Some((id, count(image, id)?))).collect();
         let lies_in = |key, rack: &str| {
             image.partition(key).is_some_and(|state| racks_of(image, state).any(|one| one == rack))
         };
         let parts = assign(assignor(self.members(), self.place.settings), &subscribers, &counts, &lies_in);
-        let (mut changes, mut own) = (Vec::new(), Parts::new());
+        let (mut changes, mut own) = (Vec::new(), PartitionSet::new());
         for ((member, _), parts) in members.into_iter().zip(parts) {
             if group.targets.get(&member.id) != Some(&parts) {
                 changes.push(Change::Target { member: member.id.clone(), parts: parts.clone() });
@@ -244,7 +252,7 @@ impl Draft<'_> {
 
 impl ConsumerGroup {
     /// Whether the topics may be others than when the group last looked.
-    pub(super) fn looks_again(&self, place: &Place<'_>) -> bool {
+    pub(super) fn looks_again(&self, place: &StepContext<'_>) -> bool {
         self.looks_again_at(place.image, place.now)
     }
 
@@ -255,7 +263,7 @@ impl ConsumerGroup {
     }
 
     /// Takes members out for good. The target is worked out when the next one calls.
-    pub(crate) fn without(&self, gone: &[String], place: &Place<'_>) -> Step {
+    pub(crate) fn without(&self, gone: &[String], place: &StepContext<'_>) -> Step {
         let mut step = Step::default();
         for id in gone {
             step.changes.push(Change::HoldingGone(id.clone()));

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use super::change::Change;
-use super::draft::{Draft, Place, Step};
-use super::member::{Holding, Member, Parts, Phase};
+use super::draft::{Draft, Step, StepContext};
+use super::member::{CurrentAssignment, Member, PartitionSet, Phase};
 use super::state::ConsumerGroup;
 use crate::base::PartitionKey;
 use crate::config::GroupSettings;
 use crate::group::GroupError;
-use crate::group::answer::{Answer, ConsumerHeartbeatAnswer, Refusal};
-use crate::group::ask::ConsumerHeartbeatAsk;
-use crate::group::settings::{GROUP_ID_BYTES_MAX, MEMBER_ID_BYTES_MAX};
+use crate::group::limits::{GROUP_ID_BYTES_MAX, MEMBER_ID_BYTES_MAX};
+use crate::group::request::ConsumerHeartbeatRequest;
+use crate::group::response::{ConsumerHeartbeatResponse, GroupRejection, GroupResponse};
 
 /// The epoch of a member that joins.
 const JOINS: i32 = 0;
@@ -20,12 +20,12 @@ pub(crate) const LEAVES: i32 = -1;
 /// The epoch of a static member that leaves and will be back.
 const LEAVES_FOR_A_WHILE: i32 = -2;
 
-fn refuse<T>(error: GroupError, text: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal::new(error, text.into()))
+fn refuse<T>(error: GroupError, text: impl Into<String>) -> Result<T, GroupRejection> {
+    Err(GroupRejection::new(error, text.into()))
 }
 
 /// Whether a request makes sense at all.
-pub(crate) fn check(ask: &ConsumerHeartbeatAsk, settings: &GroupSettings) -> Result<(), Refusal> {
+pub(crate) fn check(ask: &ConsumerHeartbeatRequest, settings: &GroupSettings) -> Result<(), GroupRejection> {
     let invalid = |text: &str| refuse(GroupError::InvalidRequest, text);
     let is_blank = |text: &Option<String>| text.as_ref().is_some_and(|t| t.trim().is_empty());
     if ask.group.trim().is_empty() {
@@ -87,7 +87,11 @@ struct Caller<'a> {
 
 impl ConsumerGroup {
     /// What a heartbeat, checked before, comes to.
-    pub(crate) fn heartbeat(&self, ask: &ConsumerHeartbeatAsk, place: &Place<'_>) -> Result<Step, Refusal> {
+    pub(crate) fn heartbeat(
+        &self,
+        ask: &ConsumerHeartbeatRequest,
+        place: &StepContext<'_>,
+    ) -> Result<Step, GroupRejection> {
         if ask.epoch < JOINS {
             return self.leave(ask, place);
         }
@@ -101,7 +105,7 @@ impl ConsumerGroup {
             return refuse(GroupError::GroupMaxSizeReached, text);
         }
         let mut step = Step { alive: Some(ask.member.clone()), ..Step::default() };
-        let mut holding = Holding::default();
+        let mut holding = CurrentAssignment::default();
         if let Some(old) = replaces {
             holding.assigned = self.holdings.get(&old.id).map(|h| h.assigned.clone()).unwrap_or_default();
             step.changes.push(Change::HoldingGone(old.id.clone()));
@@ -120,7 +124,7 @@ impl ConsumerGroup {
         let is_full =
             ask.rebalance.is_some() && (ask.names.is_some() || ask.regex.is_some()) && ask.owned.is_some();
         let tells = ask.epoch == JOINS || is_full || is_late || before != holding.assigned;
-        step.answer = Some(Answer::ConsumerHeartbeat(Ok(ConsumerHeartbeatAnswer {
+        step.answer = Some(GroupResponse::ConsumerHeartbeat(Ok(ConsumerHeartbeatResponse {
             member: ask.member.clone(),
             epoch: holding.epoch,
             interval: place.settings.consumer.heartbeat_of(&ask.group),
@@ -129,7 +133,7 @@ impl ConsumerGroup {
         Ok(step)
     }
 
-    fn identify(&self, ask: &ConsumerHeartbeatAsk) -> Result<Caller<'_>, Refusal> {
+    fn identify(&self, ask: &ConsumerHeartbeatRequest) -> Result<Caller<'_>, GroupRejection> {
         let joins = ask.epoch == JOINS;
         let known = self.members.get(&ask.member);
         match ask.instance.as_ref().map(|i| (i, self.statics.get(i))) {
@@ -160,18 +164,18 @@ impl ConsumerGroup {
         Ok(Caller { known, replaces: None })
     }
 
-    fn unknown<T>(&self, member: &str) -> Result<T, Refusal> {
+    fn unknown<T>(&self, member: &str) -> Result<T, GroupRejection> {
         refuse(GroupError::UnknownMemberId, format!("Member {member} is not a member of the group."))
     }
 
-    fn fenced<T>(&self, member: &str, instance: &str, by: &str) -> Result<T, Refusal> {
+    fn fenced<T>(&self, member: &str, instance: &str, by: &str) -> Result<T, GroupRejection> {
         let text = format!("Static member {member} with instance id {instance} was fenced by member {by}.");
         refuse(GroupError::FencedInstanceId, text)
     }
 
     /// A member in its own epoch, or in the one before if it may just not have heard.
-    fn check_epoch(&self, ask: &ConsumerHeartbeatAsk) -> Result<(), Refusal> {
-        let nothing = Holding::default();
+    fn check_epoch(&self, ask: &ConsumerHeartbeatRequest) -> Result<(), GroupRejection> {
+        let nothing = CurrentAssignment::default();
         let holding = self.holdings.get(&ask.member).unwrap_or(&nothing);
         let owns_less = || ask.owned.as_ref().is_some_and(|owned| owned.is_subset(&holding.assigned));
         let comparison = match ask.epoch.cmp(&holding.epoch) {
@@ -189,7 +193,7 @@ impl ConsumerGroup {
     }
 
     /// A member leaves, for good or, a static one, for a while.
-    fn leave(&self, ask: &ConsumerHeartbeatAsk, place: &Place<'_>) -> Result<Step, Refusal> {
+    fn leave(&self, ask: &ConsumerHeartbeatRequest, place: &StepContext<'_>) -> Result<Step, GroupRejection> {
         match &ask.instance {
             None if !self.members.contains_key(&ask.member) => return self.unknown(&ask.member),
             None => {}
@@ -206,18 +210,18 @@ impl ConsumerGroup {
             self.without(std::slice::from_ref(&ask.member), place)
         } else {
             let was = self.holdings.get(&ask.member).cloned().unwrap_or_default();
-            let holding = Holding {
+            let holding = CurrentAssignment {
                 epoch: LEAVES_FOR_A_WHILE,
                 previous: was.epoch,
                 phase: Phase::Stable,
-                revoking: Parts::new(),
+                revoking: PartitionSet::new(),
                 assigned_earlier: BTreeMap::new(),
                 ..was
             };
             let change = Change::Holding { member: ask.member.clone(), holding };
             Step { changes: vec![change], ..Step::default() }
         };
-        step.answer = Some(Answer::ConsumerHeartbeat(Ok(ConsumerHeartbeatAnswer {
+        step.answer = Some(GroupResponse::ConsumerHeartbeat(Ok(ConsumerHeartbeatResponse {
             member: ask.member.clone(),
             epoch: ask.epoch,
             interval: place.settings.consumer.heartbeat_of(&ask.group),
@@ -259,7 +263,7 @@ impl ConsumerGroup {
 }
 
 /// Takes over what a member says of itself; what it leaves out is as before.
-fn update(member: &mut Member, ask: &ConsumerHeartbeatAsk) {
+fn update(member: &mut Member, ask: &ConsumerHeartbeatRequest) {
     fn take<T: Clone>(field: &mut Option<T>, said: &Option<T>) {
         if said.is_some() {
             field.clone_from(said);

@@ -7,7 +7,7 @@ use crate::base::PartitionKey;
 use crate::group::Protocol;
 
 /// Partitions of any topics.
-pub(crate) type Parts = BTreeSet<PartitionKey>;
+pub(crate) type PartitionSet = BTreeSet<PartitionKey>;
 
 /// What a member said of itself.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -26,12 +26,12 @@ pub(crate) struct Member {
     /// The assignor that it wants.
     pub(crate) assignor: Option<String>,
     /// Set if it speaks the classic protocol.
-    pub(crate) classic: Option<ClassicFace>,
+    pub(crate) classic: Option<ClassicMemberState>,
 }
 
 /// What a member of the classic protocol has beside.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ClassicFace {
+pub(crate) struct ClassicMemberState {
     pub(crate) session: Duration,
     pub(crate) protocols: Vec<Protocol>,
 }
@@ -50,20 +50,20 @@ pub(crate) enum Phase {
 
 /// What a member has.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Holding {
+pub(crate) struct CurrentAssignment {
     /// The epoch that it is in.
     pub(crate) epoch: i32,
     /// The epoch before, which it may still name if an answer was lost.
     pub(crate) previous: i32,
     pub(crate) phase: Phase,
-    pub(crate) assigned: Parts,
+    pub(crate) assigned: PartitionSet,
     /// What it has to give up.
-    pub(crate) revoking: Parts,
+    pub(crate) revoking: PartitionSet,
     /// The assignment epochs of the partitions that it has owned since before `epoch`.
     pub(crate) assigned_earlier: BTreeMap<PartitionKey, i32>,
 }
 
-impl Holding {
+impl CurrentAssignment {
     /// The member epoch since which it has owned a partition without interruption (KIP-1251); `None` if it does not own it.
     pub(super) fn assignment_epoch(&self, key: &PartitionKey) -> Option<i32> {
         let is_owned = self.assigned.contains(key) || self.revoking.contains(key);
@@ -78,7 +78,7 @@ impl Holding {
 
 /// The topics of a pattern.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Matched {
+pub(crate) struct MatchedTopics {
     pub(crate) topics: BTreeSet<String>,
     /// Index of the metadata that was looked through.
     pub(crate) version: i64,

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::group::GroupError;
-use crate::group::answer::Refusal;
-use crate::group::settings::{
+use crate::group::limits::{
     PATTERNS_BYTES_MAX, REGEX_CHANGED_WORK_MAX, REGEX_COMPILED_BYTES_MAX, REGEX_MATCHED_BYTES_MAX,
     REGEX_PATTERN_BYTES_MAX, REGEX_SIMPLE_BYTES, REGEX_WORK_MAX,
 };
+use crate::group::response::GroupRejection;
 use crate::metadata::Image;
 
 /// What a compiled pattern takes for each byte that its automaton may have, with the tables for searching.
@@ -58,7 +58,7 @@ struct Compiled {
 
 /// What is known of a pattern's topics.
 #[derive(Debug)]
-pub(crate) enum Looked<'a> {
+pub(crate) enum RegexLookup<'a> {
     /// These.
     Found(&'a BTreeSet<String>),
     /// Not yet: it is still looked for them.
@@ -91,11 +91,11 @@ impl Patterns {
     }
 
     /// What is known of a pattern's topics.
-    pub(crate) fn topics(&self, pattern: &str) -> Looked<'_> {
+    pub(crate) fn topics(&self, pattern: &str) -> RegexLookup<'_> {
         match self.known.get(pattern).map(|p| (&p.progress, &p.topics)) {
-            Some((Progress::Done, topics)) => Looked::Found(topics),
-            Some((Progress::At(_), _)) | None => Looked::NotYet,
-            Some((Progress::TooMany, _)) => Looked::TooMany,
+            Some((Progress::Done, topics)) => RegexLookup::Found(topics),
+            Some((Progress::At(_), _)) | None => RegexLookup::NotYet,
+            Some((Progress::TooMany, _)) => RegexLookup::TooMany,
         }
     }
 
@@ -245,17 +245,17 @@ fn changed(before: &Image, after: &Image) -> Vec<(String, bool)> {
 }
 
 /// Whether a pattern may be had: it parses and is not too large.
-pub(crate) fn check(pattern: &str) -> Result<(), Refusal> {
+pub(crate) fn check(pattern: &str) -> Result<(), GroupRejection> {
     compile(pattern).map(drop)
 }
 
 /// Compiles a pattern; it has to match whole names, in time linear in their length. Names of topics are
 /// ASCII, so `\w` and its like are too, as in Kafka: their automata are small then.
-fn compile(pattern: &str) -> Result<Compiled, Refusal> {
+fn compile(pattern: &str) -> Result<Compiled, GroupRejection> {
     let refuse = |reason: &str| {
         let start: String = pattern.chars().take(64).collect();
         let text = format!("SubscribedTopicRegex `{start}` is not a valid regular expression: {reason}.");
-        Refusal::new(GroupError::InvalidRegularExpression, text)
+        GroupRejection::new(GroupError::InvalidRegularExpression, text)
     };
     if pattern.len() > REGEX_PATTERN_BYTES_MAX {
         return Err(refuse("it is too long"));

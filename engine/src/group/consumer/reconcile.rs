@@ -15,7 +15,7 @@
 //! again after it was told to give it up. What it never claimed it may then leave out: it says what it owns only where
 //! that is new to it. (In Kafka such a partition is free at once, and for a moment two members read it.)
 
-use super::member::{Holding, Parts, Phase};
+use super::member::{CurrentAssignment, PartitionSet, Phase};
 use crate::base::PartitionKey;
 
 /// What a member shall have, and when.
@@ -23,30 +23,31 @@ pub(super) struct Target<'a> {
     /// The epoch of the target.
     pub(super) epoch: i32,
     /// The partitions.
-    pub(super) parts: &'a Parts,
+    pub(super) parts: &'a PartitionSet,
 }
 
 /// What a member says of what it has.
-pub(super) struct Said<'a> {
+pub(super) struct ReportedOwnership<'a> {
     /// The partitions that it owns; `None`: the same as before.
-    pub(super) owned: Option<&'a Parts>,
+    pub(super) owned: Option<&'a PartitionSet>,
     /// What it was told to have and never said that it owns.
-    pub(super) unclaimed: &'a Parts,
+    pub(super) unclaimed: &'a PartitionSet,
     /// It takes nothing up meanwhile: a member of the classic protocol, which waits for its part.
     pub(super) waits: bool,
 }
 
 /// What the member has after it said what it owns, and what of that it has never claimed.
 pub(super) fn next(
-    holding: &Holding,
+    holding: &CurrentAssignment,
     target: &Target<'_>,
-    said: &Said<'_>,
+    said: &ReportedOwnership<'_>,
     is_held_by_others: impl Fn(&PartitionKey) -> bool,
-) -> (Holding, Parts) {
+) -> (CurrentAssignment, PartitionSet) {
     let is_unclaimed = |key: &&PartitionKey| said.owned.is_none_or(|owned| !owned.contains(*key));
     let has = |key: &&PartitionKey| holding.assigned.contains(*key) || holding.revoking.contains(*key);
-    let mut unclaimed: Parts = said.unclaimed.iter().filter(is_unclaimed).filter(has).copied().collect();
-    let gave_up = |parts: &Parts| match said.owned {
+    let mut unclaimed: PartitionSet =
+        said.unclaimed.iter().filter(is_unclaimed).filter(has).copied().collect();
+    let gave_up = |parts: &PartitionSet| match said.owned {
         Some(owned) => owned.is_disjoint(parts),
         None => parts.is_subset(&unclaimed),
     };
@@ -55,11 +56,14 @@ pub(super) fn next(
         Phase::Revoking if !gave_up(&holding.revoking) => return (holding.clone(), unclaimed),
         Phase::Stable | Phase::Revoking | Phase::Waiting => {}
     }
-    let (kept, revoking): (Parts, Parts) =
+    let (kept, revoking): (PartitionSet, PartitionSet) =
         holding.assigned.iter().partition(|key| target.parts.contains(*key));
     let are_given_up = said.waits && gave_up(&revoking);
     if !revoking.is_empty() && !are_given_up {
-        return (Holding { phase: Phase::Revoking, assigned: kept, revoking, ..holding.clone() }, unclaimed);
+        return (
+            CurrentAssignment { phase: Phase::Revoking, assigned: kept, revoking, ..holding.clone() },
+            unclaimed,
+        );
     }
     unclaimed.retain(|key| kept.contains(key));
     let epochs = kept.iter().filter_map(|key| Some((*key, holding.assignment_epoch(key)?)));
@@ -77,12 +81,12 @@ pub(super) fn next(
             unclaimed.insert(*key);
         }
     }
-    let holding = Holding {
+    let holding = CurrentAssignment {
         epoch: target.epoch,
         previous: if holding.epoch == target.epoch { holding.previous } else { holding.epoch },
         phase: if waits { Phase::Waiting } else { Phase::Stable },
         assigned,
-        revoking: Parts::new(),
+        revoking: PartitionSet::new(),
         assigned_earlier,
     };
     (holding, unclaimed)

@@ -1,6 +1,6 @@
 //! Signs of life of members, and the time that they have to give partitions up.
 
-use super::member::{Holding, Phase};
+use super::member::{CurrentAssignment, Phase};
 use super::session::Revoke;
 use super::state::ConsumerGroup;
 use crate::base::Instant;
@@ -28,8 +28,9 @@ impl ConsumerGroup {
             timers.set(session.alive_until, timer);
         }
         // A member of the classic protocol has as long to join again when the group moved.
-        let must_move =
-            |h: &Holding| h.phase == Phase::Revoking || (member.classic.is_some() && h.epoch < self.epoch);
+        let must_move = |h: &CurrentAssignment| {
+            h.phase == Phase::Revoking || (member.classic.is_some() && h.epoch < self.epoch)
+        };
         match self.holdings.get(id) {
             Some(holding) if must_move(holding) => {
                 if session.revoke.is_none_or(|r| r.epoch != holding.epoch) {
@@ -43,7 +44,7 @@ impl ConsumerGroup {
     }
 
     /// A member is to give up something else than before: it has its whole time for that.
-    pub(super) fn time_anew(&mut self, id: &str, holding: &Holding) {
+    pub(super) fn time_anew(&mut self, id: &str, holding: &CurrentAssignment) {
         let is_other = self.holdings.get(id).is_none_or(|old| old.revoking != holding.revoking);
         if let Some(session) = self.sessions.get_mut(id).filter(|_| is_other) {
             session.revoke = None;
@@ -104,7 +105,7 @@ impl ConsumerGroup {
             return false;
         };
         let is_classic = self.members.get(id).is_some_and(|m| m.classic.is_some());
-        let still = |h: &Holding| {
+        let still = |h: &CurrentAssignment| {
             h.epoch == revoke.epoch && (h.phase == Phase::Revoking || (is_classic && h.epoch < self.epoch))
         };
         self.holdings.get(id).is_some_and(still)

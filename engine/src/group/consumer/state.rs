@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rustc_hash::FxHashMap;
 
 use super::change::Change;
-use super::member::{Holding, Matched, Member, Parts, Phase};
+use super::member::{CurrentAssignment, MatchedTopics, Member, PartitionSet, Phase};
 use super::patterns::bytes_of_name;
 use super::session::Session;
 use crate::base::{Instant, PartitionKey};
@@ -23,9 +23,9 @@ pub(crate) struct ConsumerGroup {
     pub(crate) target_epoch: i32,
     pub(crate) members: BTreeMap<String, Member>,
     /// What members shall have; nothing where there is none.
-    pub(crate) targets: BTreeMap<String, Parts>,
-    pub(crate) holdings: BTreeMap<String, Holding>,
-    pub(crate) regexes: BTreeMap<String, Matched>,
+    pub(crate) targets: BTreeMap<String, PartitionSet>,
+    pub(crate) holdings: BTreeMap<String, CurrentAssignment>,
+    pub(crate) regexes: BTreeMap<String, MatchedTopics>,
     /// Member ids of static members.
     pub(crate) statics: BTreeMap<String, String>,
     /// What any member has or has still to give up, by how many: one, but while damaged records are
@@ -34,7 +34,7 @@ pub(crate) struct ConsumerGroup {
     pub(super) sessions: BTreeMap<String, Session>,
     /// What members were told to have and never said that they own. Not stored: after an error, and so after a
     /// restart, clients say anew what they own.
-    pub(super) unclaimed: BTreeMap<String, Parts>,
+    pub(super) unclaimed: BTreeMap<String, PartitionSet>,
     /// The metadata that the group has looked at, and when.
     pub(crate) seen: (Position, Instant),
     /// Bytes of its members, see [`ConsumerGroup::member_bytes`].
@@ -44,7 +44,7 @@ pub(crate) struct ConsumerGroup {
 impl ConsumerGroup {
     /// Where the group stands, in Kafka's words.
     pub(crate) fn state(&self) -> &'static str {
-        let settled = |h: &Holding| h.phase == Phase::Stable && h.epoch == self.target_epoch;
+        let settled = |h: &CurrentAssignment| h.phase == Phase::Stable && h.epoch == self.target_epoch;
         if self.members.is_empty() {
             "Empty"
         } else if self.epoch > self.target_epoch {
@@ -58,7 +58,7 @@ impl ConsumerGroup {
 
     /// The group in full.
     pub(crate) fn describe(&self, group: &str, settings: &GroupSettings) -> DescribedConsumerGroup {
-        let nothing = Holding::default();
+        let nothing = CurrentAssignment::default();
         let member = |m: &Member| {
             let holding = self.holdings.get(&m.id).unwrap_or(&nothing);
             DescribedConsumer {
@@ -160,7 +160,7 @@ impl ConsumerGroup {
     }
 
     /// A member was told what it has, of which it has never claimed this.
-    pub(crate) fn note_unclaimed(&mut self, id: &str, parts: Parts) {
+    pub(crate) fn note_unclaimed(&mut self, id: &str, parts: PartitionSet) {
         if parts.is_empty() {
             self.unclaimed.remove(id);
         } else if self.members.contains_key(id) {
@@ -218,8 +218,8 @@ pub(super) fn bytes_of_parts(count: usize) -> usize {
     count * size_of::<PartitionKey>()
 }
 
-pub(super) fn bytes_of_matched(pattern: &str, matched: &Matched) -> usize {
-    size_of::<Matched>()
+pub(super) fn bytes_of_matched(pattern: &str, matched: &MatchedTopics) -> usize {
+    size_of::<MatchedTopics>()
         + pattern.len()
         + matched.topics.iter().map(|name| bytes_of_name(name)).sum::<usize>()
 }

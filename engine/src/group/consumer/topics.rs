@@ -7,16 +7,16 @@ use core::net::{IpAddr, Ipv4Addr};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::member::{Matched, Member};
+use super::member::{MatchedTopics, Member};
 use crate::base::TopicId;
 use crate::metadata::{Image, Operation, PartitionState, ResourceType};
-use crate::security::{Authorizer, Who};
+use crate::security::{Authorizer, ClientIdentity};
 
 /// Resolves subscriptions, each kind of them once.
 pub(super) struct Subscriptions<'a> {
     image: &'a Image,
     authorizer: Option<&'a Authorizer>,
-    regexes: &'a BTreeMap<String, Matched>,
+    regexes: &'a BTreeMap<String, MatchedTopics>,
     known: BTreeMap<Subscription<'a>, Rc<[TopicId]>>,
     /// Some member has named its rack.
     has_racks: bool,
@@ -40,7 +40,7 @@ impl<'a> Subscriptions<'a> {
     pub(super) fn new(
         image: &'a Image,
         authorizer: Option<&'a Authorizer>,
-        regexes: &'a BTreeMap<String, Matched>,
+        regexes: &'a BTreeMap<String, MatchedTopics>,
     ) -> Subscriptions<'a> {
         Subscriptions { image, authorizer, regexes, known: BTreeMap::new(), has_racks: false }
     }
@@ -51,8 +51,10 @@ impl<'a> Subscriptions<'a> {
         self.has_racks |= member.rack.is_some();
         let identity = acl_identity(member, self.authorizer);
         let resolve = || {
-            let client = identity
-                .map(|(principal, address)| Who { principal: principal.into(), ..Who::anonymous(address) });
+            let client = identity.map(|(principal, address)| ClientIdentity {
+                principal: principal.into(),
+                ..ClientIdentity::anonymous(address)
+            });
             let is_visible = |topic: &&String| {
                 self.authorizer.zip(client.as_ref()).is_none_or(|(authorizer, client)| {
                     authorizer.allows(client, Operation::Describe, ResourceType::Topic, topic)

@@ -21,8 +21,8 @@
 //! - Unreadable batches are retained unchanged.
 //! - Repeating a round on its own output, with the same current time, changes nothing.
 
-mod fill;
 mod map;
+mod map_builder;
 mod plan;
 mod round;
 mod survivors;
@@ -32,11 +32,11 @@ mod tests;
 mod throttle;
 mod transactions;
 
-pub use fill::Fill;
 pub use map::{KeyHash, OffsetMap};
-pub use plan::{CleanLimits, Cleanable, Facts, Group, cleanable, groups, is_due};
+pub use map_builder::OffsetMapBuilder;
+pub use plan::{CleanLimits, Cleanable, CompactionInputs, SegmentGroup, cleanable, groups, is_due};
 pub use round::Round;
-pub use survivors::{Fate, Survivors, Tally};
+pub use survivors::{BatchRetention, RecordFilter, RoundStats};
 pub use swap::{SWAP_BYTES_MAX, Swap};
 pub use throttle::Throttle;
 pub use transactions::{Aborted, Transactions};

@@ -30,7 +30,7 @@ impl From<&TopicSettings> for CleanLimits {
 
 /// What is known of a log.
 #[derive(Clone, Copy, Debug)]
-pub struct Facts<'a> {
+pub struct CompactionInputs<'a> {
     /// Its segments as far as they are written. The active one is never compacted.
     pub segments: &'a Segments,
     /// The log start offset.
@@ -67,7 +67,7 @@ impl Cleanable {
 /// What may be compacted: closed segments below the last stable offset, as far as none of them holds a
 /// record younger than `min.compaction.lag.ms`.
 #[must_use]
-pub fn cleanable(facts: &Facts<'_>, limits: &CleanLimits, now: WallMs) -> Cleanable {
+pub fn cleanable(facts: &CompactionInputs<'_>, limits: &CleanLimits, now: WallMs) -> Cleanable {
     let segments = facts.segments;
     let from = facts.cleaned.max(facts.log_start).min(segments.end());
     let mut found = Cleanable { from, end: from, clean_bytes: 0, dirty_bytes: 0 };
@@ -105,7 +105,7 @@ pub fn is_due(part: &Cleanable, limits: &CleanLimits, first_timestamp: Option<i6
 
 /// Segments that become one: those with a base in `base..end`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Group {
+pub struct SegmentGroup {
     /// The base of the first, and of what comes of them.
     pub base: Offset,
     /// The base of the segment behind the last.
@@ -119,8 +119,8 @@ pub struct Group {
 /// The segments that hold offsets of `log_start..end`, in groups that fit into one segment of `segment_bytes`
 /// whatever stays of them. Those below the log start are retention's: their files may be gone.
 #[must_use]
-pub fn groups(segments: &Segments, log_start: Offset, end: Offset, segment_bytes: u32) -> Vec<Group> {
-    let mut groups: Vec<Group> = Vec::new();
+pub fn groups(segments: &Segments, log_start: Offset, end: Offset, segment_bytes: u32) -> Vec<SegmentGroup> {
+    let mut groups: Vec<SegmentGroup> = Vec::new();
     let closed = segments.iter().take(segments.len() - 1);
     let visible = closed.skip_while(|s| segments.end_of(s.base) <= log_start);
     for segment in visible.take_while(|s| s.base < end) {
@@ -133,7 +133,7 @@ pub fn groups(segments: &Segments, log_start: Offset, end: Offset, segment_bytes
                 continue;
             }
         }
-        groups.push(Group { base: segment.base, end: next, bytes, count: 1 });
+        groups.push(SegmentGroup { base: segment.base, end: next, bytes, count: 1 });
     }
     groups
 }

@@ -15,8 +15,8 @@
 //! The delete horizon is set, `delete.retention.ms` from now, when a tombstone, or a marker without its
 //! transaction, is first met; a later round removes them (KIP-534).
 
-use super::fill::inflated_bytes;
 use super::map::KeyHash;
+use super::map_builder::inflated_bytes;
 use super::round::Round;
 use super::transactions::{Aborted, Transactions};
 use crate::base::Offset;
@@ -27,7 +27,7 @@ use crate::record::{
 
 /// What became of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum BatchRetention {
     /// It stays byte for byte.
     Kept,
     /// Some of its records stay, or it got its delete horizon.
@@ -40,7 +40,7 @@ pub enum Fate {
 
 /// What a round did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Tally {
+pub struct RoundStats {
     /// Bytes of batches read.
     pub bytes_in: u64,
     /// Bytes of batches that stayed.
@@ -57,45 +57,45 @@ pub struct Tally {
 
 /// Decides about the batches of a log, which it must be shown from the first on, in order.
 #[derive(Debug)]
-pub struct Survivors<'a> {
+pub struct RecordFilter<'a> {
     round: &'a Round,
     transactions: Transactions,
     inflater: Inflater,
-    work: Work,
+    work: FilterScratch,
 }
 
 /// What judging a batch needs beside its bytes.
 #[derive(Debug, Default)]
-struct Work {
-    found: Vec<Found>,
+struct FilterScratch {
+    found: Vec<CandidateRecord>,
     records: Vec<RetainedRecord>,
     scratch: Vec<u8>,
     deflater: Deflater,
-    tally: Tally,
+    tally: RoundStats,
     /// Bytes that were inflated.
     inflated: u64,
 }
 
 /// A record of the batch at hand.
 #[derive(Clone, Copy, Debug)]
-struct Found {
+struct CandidateRecord {
     place: RetainedRecord,
     offset: Offset,
     key: Option<KeyHash>,
     is_tombstone: bool,
 }
 
-impl<'a> Survivors<'a> {
+impl<'a> RecordFilter<'a> {
     /// Those of a round over a log in which these transactions were aborted.
     #[must_use]
-    pub fn new(round: &'a Round, aborted: Vec<Aborted>) -> Survivors<'a> {
+    pub fn new(round: &'a Round, aborted: Vec<Aborted>) -> RecordFilter<'a> {
         let transactions = Transactions::new(aborted);
-        Survivors { round, transactions, inflater: Inflater::default(), work: Work::default() }
+        RecordFilter { round, transactions, inflater: Inflater::default(), work: FilterScratch::default() }
     }
 
     /// What was done so far.
     #[must_use]
-    pub fn tally(&self) -> Tally {
+    pub fn tally(&self) -> RoundStats {
         self.work.tally
     }
 
@@ -106,20 +106,20 @@ impl<'a> Survivors<'a> {
     }
 
     /// Judges a whole batch and appends what stays of it to `out`.
-    pub fn visit(&mut self, batch: &[u8], out: &mut Vec<u8>) -> Fate {
+    pub fn visit(&mut self, batch: &[u8], out: &mut Vec<u8>) -> BatchRetention {
         debug_assert!(crc_matches(batch), "the reader has checked it");
         let before = out.len();
         let fate = self.judge(batch, out);
         let tally = &mut self.work.tally;
         tally.bytes_in += batch.len() as u64;
         tally.bytes_out += (out.len() - before) as u64;
-        tally.batches_changed += u64::from(fate != Fate::Kept);
+        tally.batches_changed += u64::from(fate != BatchRetention::Kept);
         fate
     }
 
-    fn judge(&mut self, batch: &[u8], out: &mut Vec<u8>) -> Fate {
-        let Survivors { round, transactions, inflater, work } = self;
-        let Some(header) = BatchHeader::peek(batch) else { return Fate::Dropped };
+    fn judge(&mut self, batch: &[u8], out: &mut Vec<u8>) -> BatchRetention {
+        let RecordFilter { round, transactions, inflater, work } = self;
+        let Some(header) = BatchHeader::peek(batch) else { return BatchRetention::Dropped };
         let Ok(count) = u32::try_from(header.record_count()) else { return work.keep_unreadable(batch, out) };
         if !round.before_horizon(header) {
             work.tally.expired_end = header.next_offset();
@@ -145,7 +145,7 @@ impl<'a> Survivors<'a> {
         let horizon = (waits && header.delete_horizon().is_none()).then(|| round.horizon());
         if work.records.len() == count as usize && horizon.is_none() {
             out.extend_from_slice(batch);
-            return Fate::Kept;
+            return BatchRetention::Kept;
         }
         let retained = Retained { header, payload: records, records: &work.records, delete_horizon: horizon };
         let at = out.len();
@@ -156,13 +156,13 @@ impl<'a> Survivors<'a> {
             out.truncate(at);
             out.extend_from_slice(batch);
             work.tally.records_dropped -= u64::from(count) - work.records.len() as u64;
-            return Fate::Kept;
+            return BatchRetention::Kept;
         }
-        Fate::Rewritten
+        BatchRetention::Rewritten
     }
 }
 
-impl Work {
+impl FilterScratch {
     /// Collects the records that stay and says whether a tombstone that the round judges is among them;
     /// `None` if the records cannot be read or are not as many as the header says: a client that goes by
     /// the count would see others than we do.
@@ -180,7 +180,7 @@ impl Work {
         while let Some(record) = walk.next() {
             let record = record.ok()?;
             let end = payload.len() - walk.bytes_left();
-            self.found.push(Found {
+            self.found.push(CandidateRecord {
                 place: RetainedRecord { start, end, timestamp: record.timestamp },
                 offset: record.offset,
                 key: record.key.filter(|_| !control).map(|key| round.hash(key)),
@@ -203,23 +203,23 @@ impl Work {
         Some(tombstones)
     }
 
-    fn keep_unreadable(&mut self, batch: &[u8], out: &mut Vec<u8>) -> Fate {
+    fn keep_unreadable(&mut self, batch: &[u8], out: &mut Vec<u8>) -> BatchRetention {
         self.tally.batches_unreadable += 1;
         out.extend_from_slice(batch);
-        Fate::Kept
+        BatchRetention::Kept
     }
 }
 
 /// A batch of which no record stays.
-fn without_records(round: &Round, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> Fate {
+fn without_records(round: &Round, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> BatchRetention {
     let needed = header.producer_id() >= 0 && round.is_last_of_producer(header)
         || header.next_offset() == round.end()
         || round.is_at_epoch_boundary(header);
     if !needed {
-        return Fate::Dropped;
+        return BatchRetention::Dropped;
     }
     let at = out.len();
     empty_batch(header, out);
     // One that was emptied before is the same again.
-    if out[at..] == *batch { Fate::Kept } else { Fate::Emptied }
+    if out[at..] == *batch { BatchRetention::Kept } else { BatchRetention::Emptied }
 }

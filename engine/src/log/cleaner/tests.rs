@@ -2,9 +2,9 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::plan::{CleanLimits, Facts, cleanable, groups, is_due};
+use super::plan::{CleanLimits, CompactionInputs, cleanable, groups, is_due};
 use super::{Aborted, OffsetMap};
-use super::{Fill, Round, Survivors, Tally};
+use super::{OffsetMapBuilder, RecordFilter, Round, RoundStats};
 use crate::base::{LeaderEpoch, Now, Offset, ProducerEpoch, ProducerId, WallMs};
 use crate::config::BATCH_BYTES_MAX;
 use crate::log::ProducerTable;
@@ -122,14 +122,14 @@ impl Run {
         Run { from: 0, now: NOW, map_bytes: 1 << 20, aborted: Vec::new(), producers: log.producers() }
     }
 
-    fn clean(&self, log: &Log) -> (Log, Tally, Offset) {
+    fn clean(&self, log: &Log) -> (Log, RoundStats, Offset) {
         let map = OffsetMap::new(Offset(self.from), Offset(log.end), self.map_bytes, 900_000, 42);
-        let mut fill = Fill::new(map, Offset(self.from), self.aborted.clone());
+        let mut fill = OffsetMapBuilder::new(map, Offset(self.from), self.aborted.clone());
         if log.batches.iter().all(|batch| fill.visit(batch)) {
             fill.seen_to(Offset(log.end));
         }
         let round = Round::new(fill.finish(), &self.producers, WallMs(self.now), DAY);
-        let mut survivors = Survivors::new(&round, self.aborted.clone());
+        let mut survivors = RecordFilter::new(&round, self.aborted.clone());
         let mut cleaned = Log { batches: Vec::new(), end: log.end };
         for batch in &log.batches {
             let mut out = Vec::new();
@@ -413,7 +413,7 @@ fn segments(count: i64) -> Segments {
 fn closed_segments_below_the_last_stable_offset_may_be_compacted() {
     let segments = segments(5);
     let check = |(log_start, cleaned, last_stable), limits: CleanLimits, now, expected| {
-        let facts = Facts {
+        let facts = CompactionInputs {
             segments: &segments,
             log_start: Offset(log_start),
             cleaned: Offset(cleaned),
@@ -440,7 +440,7 @@ fn closed_segments_below_the_last_stable_offset_may_be_compacted() {
 #[test]
 fn a_round_is_due_by_its_dirty_part_or_by_the_age_of_what_waits() {
     let segments = segments(5);
-    let facts = |cleaned| Facts {
+    let facts = |cleaned| CompactionInputs {
         segments: &segments,
         log_start: Offset(0),
         cleaned: Offset(cleaned),

@@ -16,8 +16,8 @@ use crate::base::Offset;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 
+use super::checksums::{GROUP_BYTES, GROUP_ENTRIES, GroupChecksums};
 use super::entry::Entry;
-use super::sums::{GROUP_BYTES, GROUP_ENTRIES, GroupSums};
 
 /// A transaction whose records nobody may see who reads committed ones only.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,7 +44,7 @@ impl Entry for AbortedTxn {
     const BYTES: usize = 34;
     const GROUP_BYTES: usize = GROUP_BYTES;
     type Key = i64;
-    type Check = GroupSums;
+    type Check = GroupChecksums;
 
     fn read(bytes: &[u8]) -> AbortedTxn {
         let at = |at: usize| i64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
@@ -80,7 +80,7 @@ pub struct AbortedIndex {
     /// How many it has.
     pub entries: usize,
     /// Of these.
-    pub sums: GroupSums,
+    pub sums: GroupChecksums,
 }
 
 /// Set in the encoded number of entries where their sums follow.
@@ -89,7 +89,7 @@ const HAS_SUMS: u32 = 1 << 31;
 /// Which closed segments have a `.txnindex`.
 ///
 /// Checkpoint encoding, big-endian: a count (4), then the base offset (8) and the entries (4) of each, ascending. Where the highest bit of
-/// the entries is set, their [`GroupSums`] follow, 4 each.
+/// the entries is set, their [`GroupChecksums`] follow, 4 each.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AbortedIndexes(BTreeMap<Offset, AbortedIndex>);
 
@@ -157,9 +157,9 @@ impl AbortedIndexes {
                 return Err(malformed);
             }
             let sums = if word & HAS_SUMS == 0 {
-                GroupSums::UNKNOWN
+                GroupChecksums::UNKNOWN
             } else {
-                GroupSums::decode(&mut from, entries)?
+                GroupChecksums::decode(&mut from, entries)?
             };
             read.insert(base, AbortedIndex { entries, sums });
         }
@@ -244,7 +244,7 @@ mod tests {
         let (index, used) = IndexTail::decode(&stored).expect("whole");
         assert_eq!(
             (used, index.aborted.whole()),
-            (stored.len(), AbortedIndex { entries: 200, sums: GroupSums::UNKNOWN })
+            (stored.len(), AbortedIndex { entries: 200, sums: GroupChecksums::UNKNOWN })
         );
     }
 

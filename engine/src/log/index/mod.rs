@@ -14,15 +14,15 @@
 //! checkpoint. A block holds 341⅓ time entries, so an entry can span two blocks.
 
 mod aborted;
+mod checksums;
 mod entry;
-mod pace;
+mod interval;
 mod search;
-mod sums;
 mod tail;
 
 pub use aborted::{AbortedIndex, AbortedIndexes, AbortedTxn};
+pub use checksums::{GROUP_ENTRIES, GroupChecksums};
 pub use entry::{Check, Entry, OffsetEntry, TimeEntry};
-pub use pace::{Due, IndexPace, NO_TIMESTAMP, TimestampOffset};
+pub use interval::{DueEntries, IndexInterval, NO_TIMESTAMP, TimestampOffset};
 pub use search::{IndexSearch, SearchStep};
-pub use sums::{GROUP_ENTRIES, GroupSums};
 pub use tail::{FileTail, IndexTail, Lookup};

@@ -7,10 +7,10 @@ use crate::log::cursor::Cursor;
 use crate::record::BatchHeader;
 
 use super::aborted::{AbortedIndex, AbortedTxn};
+use super::checksums::GroupChecksums;
 use super::entry::{Check, Entry, OffsetEntry, TimeEntry};
-use super::pace::{IndexPace, TimestampOffset};
+use super::interval::{IndexInterval, TimestampOffset};
 use super::search::IndexSearch;
-use super::sums::GroupSums;
 
 /// Where to look an entry up.
 #[derive(Clone, Debug)]
@@ -249,12 +249,12 @@ impl FileTail<AbortedTxn> {
 /// | 9–12 | position after the last batch counted |
 /// | 13–48 | pace: bytes since the last entry (4), largest timestamp (8) and offset (8), last time entry (8), counts of both (4 + 4) |
 /// | … | offset index, then time index, from version 2 on then aborted transactions: bytes on disk (4), length (4), held bytes |
-/// | … | with version 3: [`GroupSums`], 4 each |
+/// | … | with version 3: [`GroupChecksums`], 4 each |
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IndexTail {
     base: Offset,
     end: u32,
-    pace: IndexPace,
+    pace: IndexInterval,
     /// The offset index.
     pub offsets: FileTail<OffsetEntry>,
     /// The time index.
@@ -274,7 +274,7 @@ impl IndexTail {
         IndexTail {
             base,
             end: 0,
-            pace: IndexPace::new(base),
+            pace: IndexInterval::new(base),
             offsets: FileTail::new(),
             times: FileTail::new(),
             aborted: FileTail::new(),
@@ -299,7 +299,7 @@ impl IndexTail {
         let last_time =
             times.last().map(|e| TimestampOffset { timestamp: e.timestamp, offset: e.offset(base) });
         let counts = (offsets.entries() as u32, times.entries() as u32);
-        let pace = IndexPace::resumed(base, counts.0, counts.1, last_time);
+        let pace = IndexInterval::resumed(base, counts.0, counts.1, last_time);
         let end = offsets.last().map_or(0, |entry| entry.position);
         IndexTail { base, end, pace, offsets, times, aborted }
     }
@@ -312,7 +312,7 @@ impl IndexTail {
 
     /// How far it is towards its next entries.
     #[must_use]
-    pub fn pace(&self) -> &IndexPace {
+    pub fn pace(&self) -> &IndexInterval {
         &self.pace
     }
 
@@ -415,15 +415,15 @@ impl IndexTail {
         }
         let base = Offset(from.i64("index tail base")?);
         let end = from.u32("index tail end")?;
-        let pace = IndexPace::decode(&mut from)?;
+        let pace = IndexInterval::decode(&mut from)?;
         let offsets = FileTail::decode(&mut from)?;
         let times = FileTail::decode(&mut from)?;
         let mut aborted: FileTail<AbortedTxn> =
             if version == VERSION { FileTail::new() } else { FileTail::decode(&mut from)? };
         match (version, aborted.entries_on_disk()) {
-            (VERSION_WITH_SUMS, entries) => aborted.check = GroupSums::decode(&mut from, entries)?,
+            (VERSION_WITH_SUMS, entries) => aborted.check = GroupChecksums::decode(&mut from, entries)?,
             (_, 0) => {}
-            _ => aborted.check = GroupSums::UNKNOWN,
+            _ => aborted.check = GroupChecksums::UNKNOWN,
         }
         Ok((IndexTail { base, end, pace, offsets, times, aborted }, from.at()))
     }

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use super::entry::BatchMemo;
+use super::entry::BatchMetadata;
 use crate::base::Offset;
 use crate::record::HEADER_BYTES;
 
@@ -14,22 +14,22 @@ const WRITTEN_MAX: usize = 128;
 
 /// A batch, and which one took its place.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Pushed {
+pub(super) struct DisplacedBatch {
     pub(super) producer: i64,
-    pub(super) batch: BatchMemo,
+    pub(super) batch: BatchMetadata,
     /// The last offset of the later batch.
     pub(super) by: Offset,
 }
 
 // Beyond `WRITTEN_MAX` there is one for each batch that waits in the pool for its segment: the pool's size is their limit.
-const _: () = assert!(size_of::<Pushed>() < HEADER_BYTES);
+const _: () = assert!(size_of::<DisplacedBatch>() < HEADER_BYTES);
 
-/// Ascending by [`Pushed::by`]. Those of a producer go on without a gap in its entry.
+/// Ascending by [`DisplacedBatch::by`]. Those of a producer go on without a gap in its entry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Displaced(VecDeque<Pushed>);
+pub(super) struct DisplacedBatches(VecDeque<DisplacedBatch>);
 
-impl Displaced {
-    pub(super) fn push(&mut self, pushed: Pushed) {
+impl DisplacedBatches {
+    pub(super) fn push(&mut self, pushed: DisplacedBatch) {
         self.0.push_back(pushed);
     }
 
@@ -44,7 +44,7 @@ impl Displaced {
     }
 
     /// Those that batches at or above `offset` pushed out, oldest first.
-    pub(super) fn from(&self, offset: Offset) -> impl Iterator<Item = &Pushed> {
+    pub(super) fn from(&self, offset: Offset) -> impl Iterator<Item = &DisplacedBatch> {
         self.0.range(self.0.partition_point(|pushed| pushed.by < offset)..)
     }
 

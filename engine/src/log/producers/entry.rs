@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 use crate::base::Offset;
 use crate::record::BatchHeader;
 
-use super::marker::{Before, Ended, MarkerMemo};
+use super::marker::{CompletedTxn, MarkerMetadata, StateBeforeMarker};
 
 /// Batches remembered per producer: Kafka's limit on requests in flight with idempotence.
 pub const BATCHES_KEPT: usize = 5;
@@ -15,7 +15,7 @@ pub const NO_COORDINATOR_EPOCH: i32 = -1;
 
 /// A batch, as far as a retry must recognise it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct BatchMemo {
+pub struct BatchMetadata {
     /// The epoch it came with.
     pub epoch: i16,
     /// Its last record's sequence number, from 0.
@@ -28,11 +28,11 @@ pub struct BatchMemo {
     pub timestamp: i64,
 }
 
-impl BatchMemo {
+impl BatchMetadata {
     /// The memo of a batch that has its final offset.
     #[must_use]
-    pub fn of(header: &BatchHeader) -> BatchMemo {
-        BatchMemo {
+    pub fn of(header: &BatchHeader) -> BatchMetadata {
+        BatchMetadata {
             epoch: header.producer_epoch(),
             last_sequence: last_sequence(header),
             last_offset: header.last_offset(),
@@ -76,7 +76,7 @@ pub struct ProducerEntry {
     pub epoch: i16,
     /// Oldest first. Those of an older epoch recognise nothing any more; they are kept so that the
     /// state before the epoch's first batches is still known to a checkpoint.
-    pub(super) batches: SmallVec<[BatchMemo; BATCHES_KEPT]>,
+    pub(super) batches: SmallVec<[BatchMetadata; BATCHES_KEPT]>,
     /// All of the current epoch was seen, from sequence 0 on: what is not above the last sequence is there.
     pub(super) is_whole: bool,
     /// There are batches of the current epoch, and none of them is remembered: any may be next.
@@ -87,7 +87,7 @@ pub struct ProducerEntry {
     pub last_timestamp: i64,
     /// Where its open transaction began; `None` outside of one.
     pub txn_first_offset: Option<Offset>,
-    pub(super) marker: Option<MarkerMemo>,
+    pub(super) marker: Option<MarkerMetadata>,
 }
 
 impl ProducerEntry {
@@ -111,13 +111,13 @@ impl ProducerEntry {
     }
 
     /// The batches that a retry is compared with, oldest first.
-    pub fn batches(&self) -> impl DoubleEndedIterator<Item = &BatchMemo> {
+    pub fn batches(&self) -> impl DoubleEndedIterator<Item = &BatchMetadata> {
         self.batches.iter().filter(|batch| batch.epoch == self.epoch)
     }
 
     /// The newest batch of the current epoch.
     #[must_use]
-    pub fn last(&self) -> Option<&BatchMemo> {
+    pub fn last(&self) -> Option<&BatchMetadata> {
         self.batches.last().filter(|batch| batch.epoch == self.epoch)
     }
 
@@ -140,7 +140,7 @@ impl ProducerEntry {
     }
 
     /// Gives the batch that made room for this one.
-    pub(super) fn remember(&mut self, batch: BatchMemo) -> Option<BatchMemo> {
+    pub(super) fn remember(&mut self, batch: BatchMetadata) -> Option<BatchMetadata> {
         if self.epoch != batch.epoch || self.last().is_none() {
             self.is_whole = batch.first_sequence() == 0;
         }
@@ -170,8 +170,8 @@ impl ProducerEntry {
     }
 
     /// What a marker is about to change.
-    pub(super) fn before_marker(&self) -> Before {
-        Before {
+    pub(super) fn before_marker(&self) -> StateBeforeMarker {
+        StateBeforeMarker {
             epoch: self.epoch,
             coordinator_epoch: self.coordinator_epoch,
             last_timestamp: self.last_timestamp,
@@ -180,7 +180,7 @@ impl ProducerEntry {
     }
 
     /// A marker ends its transaction, if one is open.
-    pub(super) fn end(&mut self, marker: MarkerMemo, coordinator_epoch: i32) {
+    pub(super) fn end(&mut self, marker: MarkerMetadata, coordinator_epoch: i32) {
         self.is_whole &= marker.epoch == self.epoch;
         self.is_forgotten &= marker.epoch == self.epoch;
         (self.epoch, self.last_timestamp) = (marker.epoch, marker.timestamp);
@@ -193,12 +193,12 @@ impl ProducerEntry {
     pub(super) fn below(
         &self,
         offset: Offset,
-        undone: Option<&Ended>,
-        displaced: &[BatchMemo],
+        undone: Option<&CompletedTxn>,
+        displaced: &[BatchMetadata],
     ) -> Option<ProducerEntry> {
         let known = || displaced.iter().chain(&self.batches);
         let mut entry = self.clone();
-        if let Some(Ended { first, before, .. }) = undone {
+        if let Some(CompletedTxn { first, before, .. }) = undone {
             if before.epoch < 0 {
                 return None;
             }
@@ -228,7 +228,7 @@ impl ProducerEntry {
         if is_less || undone.is_some() {
             entry.is_whole &= entry.epoch == self.epoch;
             entry.learn_whole();
-            let is_first = |batch: &BatchMemo| batch.epoch == entry.epoch && batch.first_sequence() == 0;
+            let is_first = |batch: &BatchMetadata| batch.epoch == entry.epoch && batch.first_sequence() == 0;
             entry.is_forgotten = entry.last().is_none() && !known().any(is_first);
         }
         Some(entry)

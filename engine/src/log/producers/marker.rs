@@ -5,7 +5,7 @@ use crate::log::index::AbortedTxn;
 
 /// A marker of a transaction coordinator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct MarkerMemo {
+pub(super) struct MarkerMetadata {
     pub(super) offset: Offset,
     /// The producer's epoch from then on.
     pub(super) epoch: i16,
@@ -14,17 +14,17 @@ pub(super) struct MarkerMemo {
 
 /// What a marker changed of its producer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Before {
+pub(super) struct StateBeforeMarker {
     /// −1 if nothing was known of it.
     pub(super) epoch: i16,
     pub(super) coordinator_epoch: i32,
     pub(super) last_timestamp: i64,
-    pub(super) marker: Option<MarkerMemo>,
+    pub(super) marker: Option<MarkerMetadata>,
 }
 
 /// The end of a producer's transaction, or a marker where nothing was open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Ended {
+pub(super) struct CompletedTxn {
     pub(super) producer: i64,
     /// Where the transaction began.
     pub(super) first: Option<Offset>,
@@ -33,14 +33,14 @@ pub(super) struct Ended {
     pub(super) committed: bool,
     /// Below it no transaction was open when this one ended.
     pub(super) last_stable: Offset,
-    pub(super) before: Before,
+    pub(super) before: StateBeforeMarker,
 }
 
-impl Ended {
+impl CompletedTxn {
     /// What a reader of committed records must know of it.
     pub(super) fn aborted(&self) -> Option<AbortedTxn> {
         let first = self.first.filter(|_| !self.committed)?;
-        let Ended { producer, marker, last_stable, .. } = *self;
+        let CompletedTxn { producer, marker, last_stable, .. } = *self;
         Some(AbortedTxn { producer, first, last: marker, last_stable })
     }
 }

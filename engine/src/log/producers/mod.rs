@@ -20,7 +20,6 @@
 //! - An entry has the epoch of its newest batch or marker, if there is one.
 
 mod displaced;
-mod ends;
 mod entry;
 mod error;
 mod marker;
@@ -30,7 +29,8 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod txn_boundaries;
 
-pub use entry::{BATCHES_KEPT, BatchMemo, NO_COORDINATOR_EPOCH, ProducerEntry};
+pub use entry::{BATCHES_KEPT, BatchMetadata, NO_COORDINATOR_EPOCH, ProducerEntry};
 pub use error::ProducerError;
-pub use table::{OPEN_MAX, PRODUCERS_MAX, ProducerTable, Verdict};
+pub use table::{OPEN_MAX, PRODUCERS_MAX, ProducerTable, SequenceVerdict};

@@ -15,7 +15,7 @@ use crate::base::Offset;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 
-use super::entry::{BatchMemo, ProducerEntry};
+use super::entry::{BatchMetadata, ProducerEntry};
 use super::table::ProducerTable;
 
 const VERSION: i16 = 1;
@@ -80,7 +80,7 @@ impl ProducerTable {
                     return Err(malformed);
                 }
                 let epoch = entry.epoch;
-                entry.remember(BatchMemo { epoch, last_sequence, last_offset, offset_delta, timestamp });
+                entry.remember(BatchMetadata { epoch, last_sequence, last_offset, offset_delta, timestamp });
             } else {
                 entry.is_forgotten = true;
             }
@@ -101,7 +101,7 @@ impl ProducerTable {
 mod tests {
     use super::*;
     use crate::log::fixture::Batch;
-    use crate::log::producers::Verdict;
+    use crate::log::producers::SequenceVerdict;
 
     fn table() -> ProducerTable {
         let mut table = ProducerTable::new();
@@ -139,7 +139,8 @@ mod tests {
         let retry =
             Batch { records: 4, producer: 7, producer_epoch: 2, sequence: 30, ..Batch::default() }.header();
         let base_offset = Offset(30);
-        let duplicate = Verdict::Duplicate { base_offset, last_offset: Offset(33), append_time: 1_000 };
+        let duplicate =
+            SequenceVerdict::Duplicate { base_offset, last_offset: Offset(33), append_time: 1_000 };
         assert_eq!(read.check(&retry), Ok(duplicate));
         let empty = ProducerTable::new();
         assert_eq!(ProducerTable::decode_snapshot(&empty.encode_snapshot()), Ok(empty));

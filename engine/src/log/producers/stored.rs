@@ -24,8 +24,8 @@ use crate::base::Offset;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
 
-use super::entry::{BATCHES_KEPT, BatchMemo, ProducerEntry};
-use super::marker::{Before, Ended, MarkerMemo};
+use super::entry::{BATCHES_KEPT, BatchMetadata, ProducerEntry};
+use super::marker::{CompletedTxn, MarkerMetadata, StateBeforeMarker};
 use super::table::ProducerTable;
 use super::transactions::Transactions;
 
@@ -132,7 +132,7 @@ impl ProducerTable {
             for _ in 0..from.count(ENDED_BYTES_MIN, WHAT)? {
                 let malformed = from.malformed("ended transaction");
                 let next = decode_ended(&mut from)?;
-                let last = ended.back().map_or(known_from.plus(-1), |last: &Ended| last.marker);
+                let last = ended.back().map_or(known_from.plus(-1), |last: &CompletedTxn| last.marker);
                 if next.marker <= last || next.marker.0 == i64::MAX {
                     return Err(malformed);
                 }
@@ -144,7 +144,7 @@ impl ProducerTable {
     }
 }
 
-fn encode_flags(flags: u8, marker: Option<MarkerMemo>, out: &mut Vec<u8>) {
+fn encode_flags(flags: u8, marker: Option<MarkerMetadata>, out: &mut Vec<u8>) {
     out.push(flags | if marker.is_some() { MARKER } else { 0 });
     if let Some(marker) = marker {
         out.extend(marker.offset.0.to_be_bytes());
@@ -153,7 +153,7 @@ fn encode_flags(flags: u8, marker: Option<MarkerMemo>, out: &mut Vec<u8>) {
     }
 }
 
-fn decode_flags(from: &mut Cursor<'_>) -> Result<(u8, Option<MarkerMemo>), Malformed> {
+fn decode_flags(from: &mut Cursor<'_>) -> Result<(u8, Option<MarkerMetadata>), Malformed> {
     let malformed = from.malformed("producer flags");
     let flags = from.u8(WHAT)?;
     if flags >= 2 * FORGOTTEN {
@@ -161,7 +161,7 @@ fn decode_flags(from: &mut Cursor<'_>) -> Result<(u8, Option<MarkerMemo>), Malfo
     }
     let marker = match flags & MARKER {
         0 => None,
-        _ => Some(MarkerMemo {
+        _ => Some(MarkerMetadata {
             offset: Offset(from.i64(WHAT)?),
             epoch: from.i16(WHAT)?,
             timestamp: from.i64(WHAT)?,
@@ -173,8 +173,8 @@ fn decode_flags(from: &mut Cursor<'_>) -> Result<(u8, Option<MarkerMemo>), Malfo
     Ok((flags, marker))
 }
 
-fn encode_ended(ended: &Ended, out: &mut Vec<u8>) {
-    let Ended { producer, first, marker, committed, last_stable, before } = ended;
+fn encode_ended(ended: &CompletedTxn, out: &mut Vec<u8>) {
+    let CompletedTxn { producer, first, marker, committed, last_stable, before } = ended;
     out.extend(producer.to_be_bytes());
     out.extend(first.map_or(NO_TRANSACTION, |first| first.0).to_be_bytes());
     out.extend(marker.0.to_be_bytes());
@@ -185,19 +185,19 @@ fn encode_ended(ended: &Ended, out: &mut Vec<u8>) {
     out.extend(before.last_timestamp.to_be_bytes());
 }
 
-fn decode_ended(from: &mut Cursor<'_>) -> Result<Ended, Malformed> {
+fn decode_ended(from: &mut Cursor<'_>) -> Result<CompletedTxn, Malformed> {
     let producer = from.i64(WHAT)?;
     let first = Some(Offset(from.i64(WHAT)?)).filter(|first| first.0 >= 0);
     let (marker, last_stable) = (Offset(from.i64(WHAT)?), Offset(from.i64(WHAT)?));
     let (flags, last_marker) = decode_flags(from)?;
     let committed = flags & COMMITTED != 0;
-    let before = Before {
+    let before = StateBeforeMarker {
         epoch: from.i16(WHAT)?,
         coordinator_epoch: from.i32(WHAT)?,
         last_timestamp: from.i64(WHAT)?,
         marker: last_marker,
     };
-    Ok(Ended { producer, first, marker, committed, last_stable, before })
+    Ok(CompletedTxn { producer, first, marker, committed, last_stable, before })
 }
 
 fn decode_entry(from: &mut Cursor<'_>, has_transactions: bool) -> Result<ProducerEntry, Malformed> {
@@ -218,7 +218,7 @@ fn decode_entry(from: &mut Cursor<'_>, has_transactions: bool) -> Result<Produce
         return Err(malformed);
     }
     for _ in 0..batches {
-        let batch = BatchMemo {
+        let batch = BatchMetadata {
             epoch: from.i16(WHAT)?,
             last_sequence: from.i32(WHAT)?,
             last_offset: Offset(from.i64(WHAT)?),

@@ -5,10 +5,10 @@ use rustc_hash::FxHashMap;
 use crate::base::{Offset, WallMs};
 use crate::record::BatchHeader;
 
-use super::displaced::{Displaced, Pushed};
-use super::entry::{BatchMemo, ProducerEntry, in_sequence, last_sequence};
+use super::displaced::{DisplacedBatch, DisplacedBatches};
+use super::entry::{BatchMetadata, ProducerEntry, in_sequence, last_sequence};
 use super::error::ProducerError;
-use super::marker::Ended;
+use super::marker::CompletedTxn;
 use super::transactions::Transactions;
 
 /// Producers remembered per partition. One more, and those that have been silent longest are forgotten:
@@ -26,7 +26,7 @@ const REFUSED_MAX: usize = 256;
 
 /// What to do with a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum SequenceVerdict {
     /// It is new.
     Append,
     /// It is a retry: answer with these and append nothing.
@@ -48,7 +48,7 @@ pub struct ProducerTable {
     /// Of producers that are not among them: the epoch and the sequence that has to come first.
     refused: FxHashMap<i64, (i16, i32)>,
     /// `None` where no producer has sent more batches than its entry holds.
-    displaced: Option<Box<Displaced>>,
+    displaced: Option<Box<DisplacedBatches>>,
     /// `None` where there never was any.
     pub(super) transactions: Option<Box<Transactions>>,
 }
@@ -96,7 +96,7 @@ impl ProducerTable {
     ///
     /// # Errors
     /// [`ProducerError`]; the batch must not be appended.
-    pub fn check(&self, header: &BatchHeader) -> Result<Verdict, ProducerError> {
+    pub fn check(&self, header: &BatchHeader) -> Result<SequenceVerdict, ProducerError> {
         let producer = header.producer_id();
         let (epoch, first) = (header.producer_epoch(), header.base_sequence());
         let Some(entry) = (producer >= 0).then(|| self.entries.get(&producer)).flatten() else {
@@ -104,14 +104,14 @@ impl ProducerTable {
                 Some(&(refused_in, refused)) if refused_in == epoch && is_later(first, refused) => {
                     Err(ProducerError::OutOfOrder { producer, epoch, last: -1, got: first })
                 }
-                _ => Ok(Verdict::Append),
+                _ => Ok(SequenceVerdict::Append),
             };
         };
         if epoch == entry.epoch {
             let last = last_sequence(header);
-            let same = |b: &&BatchMemo| b.last_sequence == last && b.first_sequence() == first;
+            let same = |b: &&BatchMetadata| b.last_sequence == last && b.first_sequence() == first;
             if let Some(batch) = entry.batches().find(same) {
-                return Ok(Verdict::Duplicate {
+                return Ok(SequenceVerdict::Duplicate {
                     base_offset: batch.base_offset(),
                     last_offset: batch.last_offset,
                     append_time: batch.timestamp,
@@ -136,7 +136,7 @@ impl ProducerTable {
         if entry.txn_first_offset.is_some() && !header.attributes().is_transactional() {
             return Err(ProducerError::NotInTransaction { producer });
         }
-        Ok(Verdict::Append)
+        Ok(SequenceVerdict::Append)
     }
 
     /// A client's batch is refused, and will come again. Of a producer of which nothing is known any batch may be the first, so those
@@ -172,12 +172,16 @@ impl ProducerTable {
     }
 
     fn remember(&mut self, producer: i64, header: &BatchHeader) {
-        let memo = BatchMemo::of(header);
+        let memo = BatchMetadata::of(header);
         if let Some(entry) = self.entries.get_mut(&producer) {
             if entry.batches.last().is_none_or(|last| last.last_offset < memo.last_offset)
                 && let Some(batch) = entry.remember(memo)
             {
-                self.displaced.get_or_insert_default().push(Pushed { producer, batch, by: memo.last_offset });
+                self.displaced.get_or_insert_default().push(DisplacedBatch {
+                    producer,
+                    batch,
+                    by: memo.last_offset,
+                });
             }
             return;
         }
@@ -215,8 +219,8 @@ impl ProducerTable {
     }
 
     /// By producer, oldest first: the batches that those at or above `offset` pushed out.
-    fn displaced_from(&self, offset: Offset) -> FxHashMap<i64, Vec<BatchMemo>> {
-        let mut batches: FxHashMap<i64, Vec<BatchMemo>> = FxHashMap::default();
+    fn displaced_from(&self, offset: Offset) -> FxHashMap<i64, Vec<BatchMetadata>> {
+        let mut batches: FxHashMap<i64, Vec<BatchMetadata>> = FxHashMap::default();
         for pushed in self.displaced.iter().flat_map(|displaced| displaced.from(offset)) {
             batches.entry(pushed.producer).or_default().push(pushed.batch);
         }
@@ -260,7 +264,7 @@ impl ProducerTable {
     #[must_use]
     pub fn snapshot_below(&self, offset: Offset) -> ProducerTable {
         // The first marker of each producer that is not there yet: what it changed was so before it.
-        let mut undone: FxHashMap<i64, &Ended> = FxHashMap::default();
+        let mut undone: FxHashMap<i64, &CompletedTxn> = FxHashMap::default();
         for ended in self.transactions.iter().flat_map(|transactions| transactions.ended_from(offset)) {
             undone.entry(ended.producer).or_insert(ended);
         }
@@ -324,9 +328,9 @@ mod tests {
     }
 
     /// Checks a batch, and applies it if it is to be appended.
-    fn offer(table: &mut ProducerTable, batch: Batch) -> Result<Verdict, ProducerError> {
+    fn offer(table: &mut ProducerTable, batch: Batch) -> Result<SequenceVerdict, ProducerError> {
         let verdict = table.check(&batch.header())?;
-        if verdict == Verdict::Append {
+        if verdict == SequenceVerdict::Append {
             table.apply(&batch.header());
         }
         Ok(verdict)
@@ -335,35 +339,35 @@ mod tests {
     fn appended(batches: &[Batch]) -> ProducerTable {
         let mut table = ProducerTable::new();
         for &batch in batches {
-            assert_eq!(offer(&mut table, batch), Ok(Verdict::Append));
+            assert_eq!(offer(&mut table, batch), Ok(SequenceVerdict::Append));
         }
         table
     }
 
-    fn duplicate(base: i64, last: i64) -> Result<Verdict, ProducerError> {
+    fn duplicate(base: i64, last: i64) -> Result<SequenceVerdict, ProducerError> {
         let (base_offset, last_offset) = (Offset(base), Offset(last));
-        Ok(Verdict::Duplicate { base_offset, last_offset, append_time: 1_000 })
+        Ok(SequenceVerdict::Duplicate { base_offset, last_offset, append_time: 1_000 })
     }
 
-    fn out_of_order(epoch: i16, last: i32, got: i32) -> Result<Verdict, ProducerError> {
+    fn out_of_order(epoch: i16, last: i32, got: i32) -> Result<SequenceVerdict, ProducerError> {
         Err(ProducerError::OutOfOrder { producer: PRODUCER, epoch, last, got })
     }
 
-    fn old(epoch: i16, got: i32, end: i64) -> Result<Verdict, ProducerError> {
+    fn old(epoch: i16, got: i32, end: i64) -> Result<SequenceVerdict, ProducerError> {
         Err(ProducerError::Old { producer: PRODUCER, epoch, got, end: Offset(end) })
     }
 
     #[test]
     fn a_batch_without_a_producer_is_none_of_our_business() {
         let mut table = ProducerTable::new();
-        assert_eq!(offer(&mut table, Batch::default()), Ok(Verdict::Append));
+        assert_eq!(offer(&mut table, Batch::default()), Ok(SequenceVerdict::Append));
         assert!(table.is_empty());
     }
 
     #[test]
     fn an_unknown_producer_may_begin_anywhere() {
         let mut table = appended(&[batch(3, 1_234, 2, 0)]);
-        assert_eq!(offer(&mut table, batch(3, 1_236, 1, 2)), Ok(Verdict::Append));
+        assert_eq!(offer(&mut table, batch(3, 1_236, 1, 2)), Ok(SequenceVerdict::Append));
     }
 
     #[test]
@@ -377,11 +381,19 @@ mod tests {
         for (first, next) in [(0, 2), (i32::MAX - 1, 0)] {
             let mut table = refused(&[next, first]);
             assert_eq!(offer(&mut table, batch(1, next, 2, 0)), out_of_order(1, -1, next));
-            assert_eq!(offer(&mut table, batch(1, first, 2, 0)), Ok(Verdict::Append));
+            assert_eq!(offer(&mut table, batch(1, first, 2, 0)), Ok(SequenceVerdict::Append));
             table.refuse(&batch(1, first, 2, 0).header());
-            assert_eq!(offer(&mut table, batch(1, next, 2, 2)), Ok(Verdict::Append), "it is known by now");
+            assert_eq!(
+                offer(&mut table, batch(1, next, 2, 2)),
+                Ok(SequenceVerdict::Append),
+                "it is known by now"
+            );
         }
-        assert_eq!(offer(&mut refused(&[0]), batch(2, 0, 2, 0)), Ok(Verdict::Append), "it begins anew");
+        assert_eq!(
+            offer(&mut refused(&[0]), batch(2, 0, 2, 0)),
+            Ok(SequenceVerdict::Append),
+            "it begins anew"
+        );
     }
 
     #[test]
@@ -390,7 +402,7 @@ mod tests {
         assert_eq!(offer(&mut table, batch(0, 11, 1, 10)), out_of_order(0, 9, 11));
         assert_eq!(offer(&mut table, batch(0, 0, 9, 10)), old(0, 0, 10), "all of it is there");
         assert_eq!(offer(&mut table, batch(0, 5, 10, 10)), out_of_order(0, 9, 5));
-        assert_eq!(offer(&mut table, batch(0, 10, 1, 10)), Ok(Verdict::Append));
+        assert_eq!(offer(&mut table, batch(0, 10, 1, 10)), Ok(SequenceVerdict::Append));
     }
 
     #[test]
@@ -427,7 +439,7 @@ mod tests {
         assert_eq!(offer(&mut whole.snapshot_below(Offset(4)), batch(1, 0, 1, 50)), duplicate(0, 0));
         let mut cut = restarted.snapshot_below(Offset(4));
         assert_eq!(offer(&mut cut, batch(1, 0, 1, 50)), old(1, 0, 2));
-        assert_eq!(offer(&mut cut, batch(1, 4, 1, 4)), Ok(Verdict::Append));
+        assert_eq!(offer(&mut cut, batch(1, 4, 1, 4)), Ok(SequenceVerdict::Append));
     }
 
     #[test]
@@ -449,7 +461,7 @@ mod tests {
         let numbered = |numbers: std::ops::Range<i32>| numbers.map(|i| batch(0, i, 1, i64::from(i)));
         let mut cut = appended(&numbered(0..12).collect::<Vec<_>>()).snapshot_below(Offset(7));
         assert_eq!(offer(&mut cut, batch(0, 12, 1, 7)), out_of_order(0, 6, 12), "it would leave a gap");
-        numbered(7..20).for_each(|next| assert_eq!(offer(&mut cut, next), Ok(Verdict::Append)));
+        numbered(7..20).for_each(|next| assert_eq!(offer(&mut cut, next), Ok(SequenceVerdict::Append)));
         assert_eq!(offer(&mut cut, batch(0, 8, 1, 20)), old(0, 8, 15));
     }
 
@@ -468,7 +480,7 @@ mod tests {
         let end = i64::from(i32::MAX);
         let mut table = appended(&[batch(0, 0, i32::MAX, 0), batch(0, i32::MAX, 1, end)]);
         assert_eq!(offer(&mut table, batch(0, 1, 1, end + 1)), out_of_order(0, i32::MAX, 1));
-        assert_eq!(offer(&mut table, batch(0, 0, 1, end + 1)), Ok(Verdict::Append));
+        assert_eq!(offer(&mut table, batch(0, 0, 1, end + 1)), Ok(SequenceVerdict::Append));
     }
 
     #[test]
@@ -487,12 +499,12 @@ mod tests {
     fn a_new_epoch_begins_at_zero_and_fences_the_old_one() {
         let mut table = appended(&[batch(2, 0, 5, 0)]);
         assert_eq!(offer(&mut table, batch(3, 5, 1, 5)), out_of_order(3, -1, 5));
-        assert_eq!(offer(&mut table, batch(3, 0, 5, 5)), Ok(Verdict::Append));
+        assert_eq!(offer(&mut table, batch(3, 0, 5, 5)), Ok(SequenceVerdict::Append));
         let fenced = ProducerError::InvalidEpoch { producer: PRODUCER, current: 3, got: 2 };
         assert_eq!(offer(&mut table, batch(2, 0, 5, 10)), Err(fenced), "not even as a duplicate");
         assert_eq!(offer(&mut table, batch(2, 5, 1, 10)), Err(fenced));
         assert_eq!(offer(&mut table, batch(3, 0, 5, 10)), duplicate(5, 9));
-        assert_eq!(offer(&mut table, batch(3, 5, 1, 10)), Ok(Verdict::Append));
+        assert_eq!(offer(&mut table, batch(3, 5, 1, 10)), Ok(SequenceVerdict::Append));
     }
 
     #[test]
@@ -513,7 +525,7 @@ mod tests {
             let mut snapshot = table.snapshot_below(Offset(offset));
             assert_eq!(snapshot.get(PRODUCER), appended(&batches[..offset as usize]).get(PRODUCER));
             batches[offset as usize..].iter().for_each(|b| snapshot.apply(&b.header()));
-            assert_eq!(snapshot.check(&batch(1, 4, 1, 8).header()), Ok(Verdict::Append));
+            assert_eq!(snapshot.check(&batch(1, 4, 1, 8).header()), Ok(SequenceVerdict::Append));
             assert_eq!(snapshot.check(&batches[7].header()), duplicate(7, 7));
             assert_eq!(snapshot.get(PRODUCER).map(ProducerEntry::last_sequence), Some(3));
         }
@@ -525,7 +537,7 @@ mod tests {
         assert_eq!(table.expire(WallMs(1_000 + 499), 500), 0);
         assert_eq!(table.expire(WallMs(0), 500), 0);
         assert_eq!(table.expire(WallMs(1_000 + 500), 500), 1);
-        assert_eq!(offer(&mut table, batch(0, 77, 1, 1)), Ok(Verdict::Append));
+        assert_eq!(offer(&mut table, batch(0, 77, 1, 1)), Ok(SequenceVerdict::Append));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::{ProducerEntry, ProducerError, ProducerTable, Verdict};
+use super::{ProducerEntry, ProducerError, ProducerTable, SequenceVerdict};
 use crate::base::{LeaderEpoch, Offset, WallMs};
 use crate::log::fixture::Batch;
 use crate::log::index::AbortedTxn;
@@ -87,11 +87,11 @@ fn a_marker_that_raises_the_epoch_fences_what_comes_late() {
     let table = of(&[data(1, 0, 0, 0), marker(1, 1, ABORT, 1)]);
     let late = table.check(&data(1, 0, 1, 0).0);
     assert_eq!(late, Err(ProducerError::InvalidEpoch { producer: 1, current: 1, got: 0 }));
-    assert_eq!(table.check(&data(1, 1, 0, 0).0), Ok(Verdict::Append));
+    assert_eq!(table.check(&data(1, 1, 0, 0).0), Ok(SequenceVerdict::Append));
     assert!(matches!(table.check(&data(1, 1, 1, 0).0), Err(ProducerError::OutOfOrder { last: -1, .. })));
     // Under the older protocol the epoch stays, and the sequence goes on.
     let table = of(&[data(1, 0, 0, 0), marker(1, 0, ABORT, 1)]);
-    assert_eq!(table.check(&data(1, 0, 1, 0).0), Ok(Verdict::Append));
+    assert_eq!(table.check(&data(1, 0, 1, 0).0), Ok(SequenceVerdict::Append));
     let has_ended_since = |last, coordinator| table.has_ended_since(1, last, coordinator);
     assert!(has_ended_since(None, i32::MAX) && !has_ended_since(Some(Offset(1)), i32::MAX));
 }
@@ -101,9 +101,9 @@ fn within_a_transaction_every_batch_belongs_to_it() {
     let table = of(&[data(1, 0, 0, 0)]);
     let alone = Batch { producer: 1, producer_epoch: 0, sequence: 1, ..Batch::default() };
     assert_eq!(table.check(&alone.header()), Err(ProducerError::NotInTransaction { producer: 1 }));
-    assert_eq!(table.check(&data(1, 0, 1, 0).0), Ok(Verdict::Append));
+    assert_eq!(table.check(&data(1, 0, 1, 0).0), Ok(SequenceVerdict::Append));
     // A group's coordinator writes offsets for a producer, without sequences.
-    assert_eq!(table.check(&data(1, 0, -1, 0).0), Ok(Verdict::Append));
+    assert_eq!(table.check(&data(1, 0, -1, 0).0), Ok(SequenceVerdict::Append));
 }
 
 #[test]

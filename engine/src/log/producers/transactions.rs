@@ -16,7 +16,7 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::base::{Bug, Offset, planted};
 use crate::log::index::AbortedTxn;
 
-use super::marker::Ended;
+use super::marker::CompletedTxn;
 
 /// Ends remembered although they are in their segments and below the high watermark: readers near the end of the log ask no file for
 /// what was aborted there, and a follower whose log is cut knows what is open then.
@@ -30,7 +30,7 @@ pub(super) struct Transactions {
     /// Where those begin whose marker is not below the high watermark.
     unsettled: BTreeSet<Offset>,
     /// Ascending by marker.
-    ended: VecDeque<Ended>,
+    ended: VecDeque<CompletedTxn>,
     /// How many of them are below the high watermark.
     settled: usize,
     /// Every end from there on is among them.
@@ -48,7 +48,7 @@ impl Transactions {
     }
 
     /// A marker is appended. Its `last_stable` is set here.
-    pub(super) fn end(&mut self, mut ended: Ended) {
+    pub(super) fn end(&mut self, mut ended: CompletedTxn) {
         if let Some(first) = ended.first {
             self.open.remove(&first);
             if !planted(Bug::SettleTooEarly) {
@@ -94,13 +94,13 @@ impl Transactions {
     }
 
     /// The ends that are remembered from `offset` on.
-    pub(super) fn ended_from(&self, offset: Offset) -> impl Iterator<Item = &Ended> {
+    pub(super) fn ended_from(&self, offset: Offset) -> impl Iterator<Item = &CompletedTxn> {
         self.ended.range(self.ended.partition_point(|ended| ended.marker < offset)..)
     }
 
     /// What was aborted by the markers that are remembered from `offset` on.
     pub(super) fn aborted_from(&self, offset: Offset) -> impl Iterator<Item = AbortedTxn> {
-        self.ended_from(offset).filter_map(Ended::aborted)
+        self.ended_from(offset).filter_map(CompletedTxn::aborted)
     }
 
     /// Treats the aborts whose marker offset `is_compacted` as markers without a transaction.
@@ -115,7 +115,7 @@ impl Transactions {
     /// The same as if nothing at or above `offset` had been appended, with what was open there.
     pub(super) fn below(&self, offset: Offset, open: impl Iterator<Item = Offset>) -> Transactions {
         let count = self.ended.partition_point(|ended| ended.marker < offset);
-        let ended: VecDeque<Ended> = self.ended.range(..count).copied().collect();
+        let ended: VecDeque<CompletedTxn> = self.ended.range(..count).copied().collect();
         let settled = self.settled.min(count);
         Transactions {
             open: open.collect(),
@@ -127,7 +127,7 @@ impl Transactions {
     }
 
     /// What a checkpoint has of it, beside where open ones begin: from where on ends are known, and those that are not settled.
-    pub(super) fn to_store(&self) -> (Offset, impl ExactSizeIterator<Item = &Ended>) {
+    pub(super) fn to_store(&self) -> (Offset, impl ExactSizeIterator<Item = &CompletedTxn>) {
         let last_settled = self.settled.checked_sub(1).map(|last| self.ended[last].marker.plus(1));
         (last_settled.unwrap_or(self.known_from), self.ended.range(self.settled..))
     }
@@ -136,7 +136,7 @@ impl Transactions {
     pub(super) fn restored(
         open: impl Iterator<Item = Offset>,
         known_from: Offset,
-        ended: VecDeque<Ended>,
+        ended: VecDeque<CompletedTxn>,
     ) -> Transactions {
         let mut transactions =
             Transactions { open: open.collect(), known_from, ended, ..Transactions::default() };

@@ -6,7 +6,7 @@ use crate::base::{Now, Offset, Site, WallMs, buggify};
 use crate::config::TopicSettings;
 use crate::log::Malformed;
 use crate::log::cursor::Cursor;
-use crate::log::index::{IndexPace, IndexTail, NO_TIMESTAMP, TimestampOffset};
+use crate::log::index::{IndexInterval, IndexTail, NO_TIMESTAMP, TimestampOffset};
 use crate::record::BatchHeader;
 
 #[cfg(test)]
@@ -62,7 +62,7 @@ impl From<&TopicSettings> for RollLimits {
 
 /// Where a batch lies. Journal entries name it, so replay never decides a roll again.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Place {
+pub struct BatchLocation {
     /// Its segment's base offset.
     pub segment: Offset,
     /// Its position there, in bytes.
@@ -75,14 +75,14 @@ pub struct AppendPlan {
     /// The offset of its first record.
     pub base_offset: Offset,
     /// Its place.
-    pub place: Place,
+    pub place: BatchLocation,
     /// Whether the place is in a segment that begins with this batch while another is active.
     pub roll: bool,
 }
 
 /// Why a batch cannot be placed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum PlaceError {
+pub enum BatchPlacementError {
     /// It alone is larger than a segment may be.
     #[error("a batch of {bytes} bytes exceeds the segment size of {limit} bytes")]
     LargerThanSegment {
@@ -103,11 +103,11 @@ pub enum PlaceError {
         /// Its last offset.
         last: Offset,
         /// Where it claims to lie.
-        place: Place,
+        place: BatchLocation,
         /// The log's end.
         end: Offset,
         /// The end of the active segment.
-        active: Place,
+        active: BatchLocation,
     },
 }
 
@@ -144,7 +144,7 @@ pub struct Segments {
     seed: u64,
     active_created: WallMs,
     active_first_timestamp: i64,
-    active_pace: IndexPace,
+    active_pace: IndexInterval,
 }
 
 const VERSION: u8 = 1;
@@ -162,7 +162,7 @@ impl Segments {
             seed,
             active_created: now.wall,
             active_first_timestamp: NO_TIMESTAMP,
-            active_pace: IndexPace::new(base),
+            active_pace: IndexInterval::new(base),
         };
         segments.open(now);
         segments
@@ -176,8 +176,8 @@ impl Segments {
 
     /// Where the next byte of the active segment goes.
     #[must_use]
-    pub fn end_place(&self) -> Place {
-        Place { segment: self.active().base, position: self.active().bytes }
+    pub fn end_place(&self) -> BatchLocation {
+        BatchLocation { segment: self.active().base, position: self.active().bytes }
     }
 
     /// The segment that is appended to.
@@ -227,21 +227,24 @@ impl Segments {
     /// gives it one.
     ///
     /// # Errors
-    /// [`PlaceError::LargerThanSegment`].
+    /// [`BatchPlacementError::LargerThanSegment`].
     pub fn plan(
         &self,
         header: &BatchHeader,
         bytes: usize,
         now: Now,
         limits: &RollLimits,
-    ) -> Result<AppendPlan, PlaceError> {
+    ) -> Result<AppendPlan, BatchPlacementError> {
         if bytes as u64 > u64::from(limits.segment_bytes.min(i32::MAX as u32)) {
-            return Err(PlaceError::LargerThanSegment { bytes: bytes as u64, limit: limits.segment_bytes });
+            return Err(BatchPlacementError::LargerThanSegment {
+                bytes: bytes as u64,
+                limit: limits.segment_bytes,
+            });
         }
         let base_offset = self.end;
         let roll = self.must_roll(header, bytes, now, limits)
             || (self.active().bytes > 0 && buggify(Site::SegmentFull));
-        let place = if roll { Place { segment: base_offset, position: 0 } } else { self.end_place() };
+        let place = if roll { BatchLocation { segment: base_offset, position: 0 } } else { self.end_place() };
         Ok(AppendPlan { base_offset, place, roll })
     }
 
@@ -271,14 +274,14 @@ impl Segments {
     /// a batch that the log holds is ignored.
     ///
     /// # Errors
-    /// [`PlaceError::Discontinuous`]; nothing changed.
+    /// [`BatchPlacementError::Discontinuous`]; nothing changed.
     pub fn apply(
         &mut self,
         header: &BatchHeader,
-        place: Place,
+        place: BatchLocation,
         now: Now,
         index_interval_bytes: u32,
-    ) -> Result<Applied, PlaceError> {
+    ) -> Result<Applied, BatchPlacementError> {
         let (base, last) = (header.base_offset(), header.last_offset());
         if base <= last && last < self.end {
             return Ok(Applied::Already);
@@ -288,13 +291,13 @@ impl Segments {
         let fits = bytes.and_then(|n| place.position.checked_add(n)).filter(|&n| n <= i32::MAX as u32);
         let near =
             last.0.checked_sub(place.segment.0).is_some_and(|n| (0..=i64::from(i32::MAX)).contains(&n));
-        let begins = place == Place { segment: self.end, position: 0 };
+        let begins = place == BatchLocation { segment: self.end, position: 0 };
         let rolls = begins && place != active;
         let (Some(bytes), Some(size)) = (bytes, fits) else {
-            return Err(PlaceError::Discontinuous { base, last, place, end: self.end, active });
+            return Err(BatchPlacementError::Discontinuous { base, last, place, end: self.end, active });
         };
         if base != self.end || last < base || last.0 == i64::MAX || !near || !(rolls || place == active) {
-            return Err(PlaceError::Discontinuous { base, last, place, end: self.end, active });
+            return Err(BatchPlacementError::Discontinuous { base, last, place, end: self.end, active });
         }
         if rolls {
             self.roll(now);
@@ -417,7 +420,7 @@ impl Segments {
         let seed = from.u64(WHAT)?;
         let active_created = WallMs(from.i64(WHAT)?);
         let active_first_timestamp = from.i64(WHAT)?;
-        let active_pace = IndexPace::decode(&mut from)?;
+        let active_pace = IndexInterval::decode(&mut from)?;
         let count = from.count(SEGMENT_ENCODED_BYTES, "segment count")?;
         let mut list: VecDeque<Segment> = VecDeque::with_capacity(count);
         for _ in 0..count {
@@ -444,7 +447,7 @@ impl Segments {
     fn open(&mut self, now: Now) {
         self.active_created = now.wall;
         self.active_first_timestamp = NO_TIMESTAMP;
-        self.active_pace = IndexPace::new(self.end);
+        self.active_pace = IndexInterval::new(self.end);
         self.list.push_back(Segment {
             base: self.end,
             bytes: 0,

@@ -47,7 +47,7 @@ fn a_batch_that_fills_the_segment_exactly_stays_in_it() {
     assert!(!append(&mut segments, Batch { bytes: 400, ..Batch::default() }, at(0), &LIMITS).roll);
     assert!(append(&mut segments, Batch { bytes: 61, ..Batch::default() }, at(0), &LIMITS).roll);
     let header = Batch { bytes: 1_001, ..Batch::default() }.header();
-    let refused = PlaceError::LargerThanSegment { bytes: 1_001, limit: 1_000 };
+    let refused = BatchPlacementError::LargerThanSegment { bytes: 1_001, limit: 1_000 };
     assert_eq!(segments.plan(&header, 1_001, at(0), &LIMITS), Err(refused));
 }
 
@@ -120,14 +120,14 @@ fn replay_ignores_what_is_there_and_refuses_what_does_not_continue() {
     for (base, place) in [
         (29, end),
         (31, end),
-        (30, Place { position: end.position + 1, ..end }),
-        (30, Place { segment: Offset(27), position: 0 }),
-        (30, Place { segment: Offset(31), position: 0 }),
+        (30, BatchLocation { position: end.position + 1, ..end }),
+        (30, BatchLocation { segment: Offset(27), position: 0 }),
+        (30, BatchLocation { segment: Offset(31), position: 0 }),
     ] {
         let header = Batch { base, records: 3, ..Batch::default() }.header();
         assert!(matches!(
             replayed.apply(&header, place, at(0), 4_096),
-            Err(PlaceError::Discontinuous { .. })
+            Err(BatchPlacementError::Discontinuous { .. })
         ));
     }
     assert_eq!(replayed, live);

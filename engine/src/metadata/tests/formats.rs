@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::io::BLOCK;
 use crate::metadata::storage::{
-    Entry, StorageError, Verdict, decode_snapshot, encode_frame, encode_snapshot, scan,
+    Entry, LogFileEnd, StorageError, decode_snapshot, encode_frame, encode_snapshot, scan,
 };
 
 fn entry(index: u64, term: u64, records: Vec<MetadataRecord>) -> Entry {
@@ -99,13 +99,13 @@ fn frames_read_back_across_blocks() {
     assert_eq!(bytes.len(), 6 * BLOCK);
     let scanned = scan(&bytes).unwrap();
     assert_eq!(scanned.entries, entries);
-    assert_eq!((scanned.end, scanned.verdict), (bytes.len() as u64, Verdict::Clean));
+    assert_eq!((scanned.end, scanned.verdict), (bytes.len() as u64, LogFileEnd::Clean));
     let encoded = entries.clone().map(|entry| entry.encode());
     assert_eq!(scan(&encode_frame(&encoded)).unwrap().entries, entries);
 
     let preallocated = [bytes.clone(), vec![0; 3 * BLOCK]].concat();
     assert_eq!(scan(&preallocated).unwrap().end, bytes.len() as u64);
-    assert_eq!(scan(&[]).unwrap().verdict, Verdict::Clean);
+    assert_eq!(scan(&[]).unwrap().verdict, LogFileEnd::Clean);
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_torn_last_frame_ends_the_log_at_any_cut() {
     for cut in (1..last.len()).step_by(97) {
         let scanned = scan(&[&first, &last[..cut]].concat()).unwrap();
         assert_eq!((scanned.entries.len(), scanned.end), (1, BLOCK as u64));
-        assert_eq!(scanned.verdict, Verdict::Torn { at: BLOCK as u64 });
+        assert_eq!(scanned.verdict, LogFileEnd::Torn { at: BLOCK as u64 });
     }
     for lost in 0..last.len() / BLOCK {
         let mut torn = last.clone();
@@ -136,7 +136,7 @@ fn an_unreadable_frame_before_a_whole_one_is_damage() {
     let mut bytes = frames(&[entry(1, 1, every_kind()), entry(2, 1, vec![created(5, "five")])]);
     bytes[100] ^= 1;
     let intact_at = (bytes.len() - BLOCK) as u64;
-    assert_eq!(scan(&bytes).unwrap().verdict, Verdict::Damaged { at: 0, intact_at });
+    assert_eq!(scan(&bytes).unwrap().verdict, LogFileEnd::Damaged { at: 0, intact_at });
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn a_text_that_spells_a_frame_is_not_one() {
         let text = format!("{}{}", " ".repeat(shift), forged.iter().map(|&b| b as char).collect::<String>());
         let mut bytes = frames(&[entry(1, 1, vec![set(ConfigResource::AllBrokers, "x", &text)])]);
         bytes[10] ^= 1;
-        assert_eq!(scan(&bytes).unwrap().verdict, Verdict::Torn { at: 0 }, "shift {shift}");
+        assert_eq!(scan(&bytes).unwrap().verdict, LogFileEnd::Torn { at: 0 }, "shift {shift}");
     }
 }
 

@@ -82,11 +82,15 @@ fn token(id: &str) -> MetadataRecord {
 }
 
 fn entity(user: &str) -> QuotaEntity {
-    QuotaEntity { user: Some(Quoted::Name(user.into())), client_id: Some(Quoted::Default), ip: None }
+    QuotaEntity {
+        user: Some(QuotaEntityName::Name(user.into())),
+        client_id: Some(QuotaEntityName::Default),
+        ip: None,
+    }
 }
 
 fn quota(user: &str, name: &str) -> MetadataRecord {
-    MetadataRecord::QuotaSet { entity: entity(user), name: name.into(), amount: Amount::new(1e6) }
+    MetadataRecord::QuotaSet { entity: entity(user), name: name.into(), amount: QuotaValue::new(1e6) }
 }
 
 /// One of each kind, in an order that an empty image takes.

@@ -31,7 +31,8 @@ use crate::base::{CoreId, LogRateLimiter, NodeId};
 use crate::controller::BrokerRegistration;
 use crate::io::{Address, DiskError, Network, Runtime};
 use crate::metadata::{
-    Belongs, Broker, BrokerSession, OpenError, ReplicaKey, belongs, bind, cluster_of, is_offered, offer,
+    Broker, BrokerSession, OpenError, QuorumMembership, ReplicaKey, belongs, bind, cluster_of, is_offered,
+    offer,
 };
 use crate::node::peers::dial::{HANDSHAKE_TIMEOUT, RECONNECT_BACKOFF};
 use crate::node::peers::handshake::{PeerConnectError, accept_handshake, initiate_handshake};
@@ -130,10 +131,10 @@ pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
     let knows_others = !peers.brokers.is_empty() || peers.other_bootstrap_servers().next().is_some();
     let joins = knows_others && !peers.is_listed_voter;
     let (cluster, voters) = match belongs(disk).await? {
-        Belongs::Alone if is_initial_voter || joins => return Err(MembershipError::Standalone),
+        QuorumMembership::Alone if is_initial_voter || joins => return Err(MembershipError::Standalone),
         // The stored metadata has the cluster id.
-        Belongs::Observes => (Uuid::nil(), Vec::new()),
-        Belongs::To(voters) => {
+        QuorumMembership::Observes => (Uuid::nil(), Vec::new()),
+        QuorumMembership::To(voters) => {
             let stored = sorted_ids(voters.iter().map(|voter| voter.node));
             if is_initial_voter && peers.is_listed_voter && stored != named() {
                 let named = named();
@@ -146,24 +147,24 @@ pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
             }
             (if voters == [own] { setup.cluster } else { cluster_of(&voters) }, voters)
         }
-        Belongs::Nowhere if is_initial_voter => {
-            tracing::info!(brokers = ?named(), "bootstrapping a new cluster; waiting for all initial voters");
+        QuorumMembership::Nowhere if is_initial_voter => {
+            tracing::info!(brokers = ?named(), "the data directory is empty; waiting to join the cluster of the initial voters, or for all of them to form a new one");
             let formed = bootstrap_cluster(runtime, disk, network, setup, peers).await?;
             bind(disk, &formed.1).await?;
             formed
         }
-        Belongs::Nowhere if joins => {
+        QuorumMembership::Nowhere if joins => {
             let cluster = find_existing_cluster(runtime, network, setup, peers).await;
             bind(disk, &[]).await?;
             (cluster, Vec::new())
         }
-        Belongs::Nowhere => {
+        QuorumMembership::Nowhere => {
             let existing = runtime.limited(DISCOVERY_WINDOW, discover(runtime, network, setup, peers)).await;
             let voters = if existing.is_some() { Vec::new() } else { vec![own] };
             bind(disk, &voters).await?;
             (existing.unwrap_or(setup.cluster), voters)
         }
-        Belongs::Alone => {
+        QuorumMembership::Alone => {
             // Other brokers may now rely on this voter, so it must never join another cluster, whatever its settings.
             bind(disk, &[own]).await?;
             (setup.cluster, vec![own])

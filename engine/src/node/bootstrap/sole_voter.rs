@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 
 use crate::base::{CoreId, NodeId};
 use crate::io::{Network, Runtime};
-use crate::metadata::{Belongs, OpenError, ReplicaKey, StartHistory, StoredMetadata, belongs};
+use crate::metadata::{OpenError, QuorumMembership, ReplicaKey, StartHistory, StoredMetadata, belongs};
 use crate::node::peers::dial::RECONNECT_BACKOFF;
 use crate::node::peers::handshake::initiate_handshake;
 use crate::node::peers::queues::PeerSetup;
@@ -31,7 +31,7 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
     myself: LocalBroker,
 ) -> Result<(), OpenError> {
     let own = ReplicaKey { node: myself.node, directory: myself.directory };
-    if belongs(disk).await? != Belongs::To(vec![own]) {
+    if belongs(disk).await? != QuorumMembership::To(vec![own]) {
         return Ok(());
     }
     let stored = StoredMetadata::read(disk).await?;

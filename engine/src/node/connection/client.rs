@@ -12,7 +12,7 @@ use super::reply::Reply;
 use crate::base::{CoreId, Instant};
 use crate::io::Runtime;
 use crate::node::measure::counters::CloseReason;
-use crate::security::Who;
+use crate::security::ClientIdentity;
 
 /// The client at the remote end of a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,14 +24,14 @@ pub struct Client {
     /// When the connection last migrated from another core.
     pub migrated_at: Option<Instant>,
     /// The client's identity, if it has been established.
-    pub identity: Option<ClientIdentity>,
+    pub identity: Option<AuthenticatedClient>,
 }
 
 /// A client's identity, established by its TLS certificate or by SASL.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ClientIdentity {
+pub struct AuthenticatedClient {
     /// The client's principal and address.
-    pub caller: Who,
+    pub caller: ClientIdentity,
     /// The SASL mechanism, if the client authenticated with SASL.
     pub mechanism: Option<Mechanism>,
 }
@@ -71,7 +71,7 @@ pub trait Service<R: Runtime>: Clone + 'static {
     fn open(&self, client: Client) -> Self::Session;
 
     /// Returns the client's current identity, so that it can be carried over when the connection migrates.
-    fn identity(&self, session: &Self::Session) -> Option<ClientIdentity>;
+    fn identity(&self, session: &Self::Session) -> Option<AuthenticatedClient>;
 
     /// Returns whether the client still has to authenticate. Until it does, stricter size limits and timeouts apply.
     fn is_unauthenticated(&self, session: &Self::Session) -> bool;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use wire::DecodeError;
 
 use crate::base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
-use crate::group::InTransaction;
+use crate::group::TxnContext;
 use crate::node::catalog::Catalog;
 use crate::shard::Marker;
 
@@ -17,7 +17,7 @@ pub(crate) enum CoordinatorWrite {
     /// Non-transactional records.
     Records(Vec<CoordinatorRecord>),
     /// Records that take effect when this transaction commits.
-    InTransaction(InTransaction, Vec<CoordinatorRecord>),
+    InTransaction(TxnContext, Vec<CoordinatorRecord>),
     /// A commit or abort marker.
     Marker(Marker),
 }

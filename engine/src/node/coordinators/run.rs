@@ -14,7 +14,7 @@ use super::machine;
 use super::machine::{CoordinatorMachine, CoordinatorWrite};
 use super::state::CoordinatorRuntime;
 use crate::base::{AppendId, Now, Verification};
-use crate::group::InTransaction;
+use crate::group::TxnContext;
 use crate::io::Runtime;
 use crate::metadata::Partition;
 use crate::node::limits::COORDINATOR_APPENDS_BYTES_MAX;
@@ -252,7 +252,7 @@ fn combine_writes<M: CoordinatorMachine>(
         ids.push(id);
         match write {
             CoordinatorWrite::Records(records) => push(builder, &records, now),
-            CoordinatorWrite::InTransaction(InTransaction { producer, epoch, verification }, records) => {
+            CoordinatorWrite::InTransaction(TxnContext { producer, epoch, verification }, records) => {
                 push(builder, &records, now);
                 // The batch is never retried, so it needs no sequence number.
                 builder.set_producer(producer, epoch, -1);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use wire::DecodeError;
 
 use crate::base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
-use crate::group::{Answer, Ask, Coordinator, Effect, GroupError, Replayed};
+use crate::group::{Coordinator, Effect, GroupError, GroupRequest, GroupResponse, ReplayOutcome};
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
 use crate::node::coordinators::machine::{
     CoordinatorAction, CoordinatorMachine, CoordinatorWrite, CoordinatorWriteError,
@@ -18,8 +18,8 @@ const LOGGED_GROUPS_MAX: usize = 8;
 impl CoordinatorMachine for Coordinator {
     const TOPIC: &'static str = OFFSETS_TOPIC;
     const KIND: &'static str = "group";
-    type Request = Ask;
-    type Response = Answer;
+    type Request = GroupRequest;
+    type Response = GroupResponse;
     type Effect = Effect;
     type Task = std::convert::Infallible;
 
@@ -38,8 +38,8 @@ impl CoordinatorMachine for Coordinator {
             Some(producer) => self.replay_in_transaction(producer, key, value)?,
         };
         Ok(match replayed {
-            Replayed::Applied => None,
-            Replayed::Unknown(version) => Some(version),
+            ReplayOutcome::Applied => None,
+            ReplayOutcome::Unknown(version) => Some(version),
         })
     }
 
@@ -62,13 +62,13 @@ impl CoordinatorMachine for Coordinator {
         self.set_authorizer(catalog.authorizer().cloned());
     }
 
-    fn handle_request(&mut self, now: Now, token: Token, request: Ask, out: &mut Vec<Effect>) {
+    fn handle_request(&mut self, now: Now, token: Token, request: GroupRequest, out: &mut Vec<Effect>) {
         Coordinator::ask(self, now, token, request, out);
     }
 
     /// Heartbeats are accepted while the partition is not writable, so that members stay in their groups.
-    fn may_write(request: &Ask) -> bool {
-        !matches!(request, Ask::Heartbeat(_) | Ask::ConsumerHeartbeat(_))
+    fn may_write(request: &GroupRequest) -> bool {
+        !matches!(request, GroupRequest::Heartbeat(_) | GroupRequest::ConsumerHeartbeat(_))
     }
 
     fn appended(

@@ -6,7 +6,8 @@ use wire::ErrorCode;
 
 use crate::base::{ProducerEpoch, ProducerId};
 use crate::group::{
-    Answer, Ask, Coordinator, Described, DescribedConsumerGroup, Fetched, GroupError, Listed, TransactionEnd,
+    Coordinator, DescribedConsumerGroup, FetchedOffsets, GroupDescription, GroupError, GroupListing,
+    GroupRequest, GroupResponse, TransactionEnd,
 };
 use crate::io::Runtime;
 use crate::node::context::CoreContext;
@@ -46,7 +47,7 @@ impl<R: Runtime> Groups<R> {
         group: &str,
         member: (Option<&str>, i32),
         partitions: Option<&[(String, i32)]>,
-    ) -> Result<Result<Vec<Fetched>, GroupError>, CoordinatorNotReady> {
+    ) -> Result<Result<Vec<FetchedOffsets>, GroupError>, CoordinatorNotReady> {
         let (member, epoch) = member;
         self.coordinators
             .inspect(partition, |c| c.may_fetch(group, member, epoch).map(|()| c.fetch(group, partitions)))
@@ -60,7 +61,7 @@ impl<R: Runtime> Groups<R> {
         &self,
         partition: i32,
         group: &str,
-    ) -> Result<Option<Described>, CoordinatorNotReady> {
+    ) -> Result<Option<GroupDescription>, CoordinatorNotReady> {
         self.coordinators.inspect(partition, |c| c.describe(group))
     }
 
@@ -78,7 +79,7 @@ impl<R: Runtime> Groups<R> {
 
     /// Lists the groups that this core coordinates. The flag is true if a coordinator is still loading.
     #[must_use]
-    pub fn group_list(&self) -> (Vec<Listed>, bool) {
+    pub fn group_list(&self) -> (Vec<GroupListing>, bool) {
         let mut list = Vec::new();
         let all_loaded = self.coordinators.inspect_all(|coordinator| list.extend(coordinator.list()));
         (list, !all_loaded)
@@ -93,8 +94,8 @@ impl<R: Runtime> Groups<R> {
             committed: marker.committed,
             version: marker.transaction_version,
         };
-        match self.coordinators.submit(partition, Ask::EndTransaction(end)).await {
-            Ok(Answer::EndTransaction(result)) => errors::from_group_result(result),
+        match self.coordinators.submit(partition, GroupRequest::EndTransaction(end)).await {
+            Ok(GroupResponse::EndTransaction(result)) => errors::from_group_result(result),
             Ok(other) => unreachable!("unexpected response to EndTransaction: {other:?}"),
             Err(error) => errors::from_unavailable(error),
         }

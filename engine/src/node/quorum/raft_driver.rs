@@ -162,7 +162,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         if is_rolled_back && let Some(suppressed) = self.context.log_limiter.admit(now) {
             tracing::warn!(
                 suppressed,
-                "the data directory lacks the state of this broker's last run: it was restored from a copy, or last used by an \
+                "the data directory is missing a registration or metadata entries that a peer has recorded for this broker: it was restored from a copy, or last used by an \
                  older release. The broker does not vote in the metadata quorum until it has compared its log with the other voters"
             );
         }

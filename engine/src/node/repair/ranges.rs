@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::state::ReplicaRepair;
 use crate::base::{NodeId, PartitionKey};
 use crate::io::Runtime;
-use crate::log::DamagedRange;
+use crate::log::CorruptRange;
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::record::BatchHeader;
@@ -41,7 +41,7 @@ impl<R: Runtime> ReplicaRepair<R> {
     }
 
     /// Asks one peer for one range. Successive attempts go through every combination of the two.
-    fn attempt_repair(&self, key: PartitionKey, ranges: &[DamagedRange]) {
+    fn attempt_repair(&self, key: PartitionKey, ranges: &[CorruptRange]) {
         let catalog = self.context.catalog();
         let image = catalog.image();
         let Some(state) = image.partition(key) else { return };
@@ -61,7 +61,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
     }
 
-    fn request_range(&self, peer: PeerCore, key: PartitionKey, range: &DamagedRange) {
+    fn request_range(&self, peer: PeerCore, key: PartitionKey, range: &CorruptRange) {
         let _ = self.peers.send_to(
             peer,
             RpcMessage::Repair(RepairRequest { key, first: range.first, end: range.end }).encode(),
@@ -70,7 +70,7 @@ impl<R: Runtime> ReplicaRepair<R> {
 
     /// Whether another replica may still have a corrupt range, so that readers should wait for it. A
     /// replica that is down counts.
-    pub(in crate::node) fn expects_repair(&self, key: PartitionKey, range: &DamagedRange) -> bool {
+    pub(in crate::node) fn expects_repair(&self, key: PartitionKey, range: &CorruptRange) -> bool {
         let (catalog, repairs) = (self.context.catalog(), self.repairs.borrow());
         let may_have =
             |&node: &NodeId| node != self.context.node.id && !repairs.is_missing_on(key, range.first, node);

@@ -7,7 +7,7 @@ use wire::alter_client_quotas::{Entry, EntryResult, Request, Response};
 use super::call::{ApiCall, RequestError};
 use super::quota_entity;
 use crate::io::Runtime;
-use crate::metadata::{Amount, MetadataRecord, Operation, QuotaEntity};
+use crate::metadata::{MetadataRecord, Operation, QuotaEntity, QuotaValue};
 use crate::node::errors::{ApiError, authorization_failure, error_fields, from_control_error};
 use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::security::check_amount;
@@ -45,7 +45,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
                 ops.iter().filter_map(move |(name, value)| {
                     let (entity, name) = (entity.clone(), name.clone());
                     let before = existing.get(&entity).and_then(|amounts| amounts.get(&name));
-                    match value.map(Amount::new) {
+                    match value.map(QuotaValue::new) {
                         Some(amount) if before == Some(&amount) => None,
                         Some(amount) => Some(MetadataRecord::QuotaSet { entity, name, amount }),
                         None => before.map(|_| MetadataRecord::QuotaRemoved { entity, name }),

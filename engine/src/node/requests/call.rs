@@ -18,7 +18,7 @@ use crate::node::fetch::plan::FetchScratch;
 use crate::node::limits::{ITEMS_PER_REQUEST_MAX, ITEMS_PER_YIELD};
 use crate::node::measure::counters::CloseReason;
 use crate::node::view::ListenerView;
-use crate::security::{Login, Who};
+use crate::security::{ClientIdentity, Login};
 
 /// Periodically yields to other tasks while a handler iterates over the items of a large request.
 pub(crate) struct RequestPacer<'a, R: Runtime> {
@@ -50,7 +50,7 @@ pub struct ConnectionState<R: Runtime> {
     /// Decides whether a consumer's connection should migrate to another core.
     pub(crate) affinity: ConnectionAffinity,
     /// The client's principal and address.
-    pub(crate) caller: Rc<Who>,
+    pub(crate) caller: Rc<ClientIdentity>,
     /// The SASL state, or `None` on a listener without SASL.
     pub(crate) login: Option<Box<Login>>,
     /// The client's quotas and throttle deadline.

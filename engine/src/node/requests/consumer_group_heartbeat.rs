@@ -10,7 +10,7 @@ use wire::consumer_group_heartbeat::{Assignment, Request, Response, TopicPartiti
 use super::call::{ApiCall, RequestError};
 use super::group;
 use crate::base::{PartitionKey, TopicId};
-use crate::group::{Answer, Ask, ConsumerHeartbeatAsk};
+use crate::group::{ConsumerHeartbeatRequest, GroupRequest, GroupResponse};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::errors;
@@ -37,7 +37,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         "" if version == 0 && request.member_epoch == 0 => call.core.runtime.random_id().to_string(),
         member => member.to_owned(),
     };
-    let command = ConsumerHeartbeatAsk {
+    let command = ConsumerHeartbeatRequest {
         group: request.group_id.to_owned(),
         member: member.clone(),
         epoch: request.member_epoch,
@@ -53,8 +53,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         client_host: call.client_host(),
     };
     let result =
-        match group::call_coordinator(call.core, request.group_id, Ask::ConsumerHeartbeat(command)).await {
-            Ok(Answer::ConsumerHeartbeat(result)) => result,
+        match group::call_coordinator(call.core, request.group_id, GroupRequest::ConsumerHeartbeat(command))
+            .await
+        {
+            Ok(GroupResponse::ConsumerHeartbeat(result)) => result,
             Ok(other) => unreachable!("unexpected coordinator response to ConsumerGroupHeartbeat: {other:?}"),
             Err(error_code) => {
                 call.respond(&Response { error_code, ..Response::default() });

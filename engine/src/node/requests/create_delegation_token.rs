@@ -12,13 +12,13 @@ use crate::metadata::Operation;
 use crate::node::errors::from_control_error;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 use crate::node::quorum::requested_change::ChangeTimeout;
-use crate::security::{TokenWish, add_token};
+use crate::security::{NewTokenRequest, add_token};
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.renewers.len())?;
     let requester = call.session.caller.principal.to_string();
-    let spec = TokenWish {
+    let spec = NewTokenRequest {
         id: call.core.runtime.random_id().simple().to_string(),
         owner: match request.owner_principal_name {
             None | Some("") => requester.clone(),
@@ -47,7 +47,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     Ok(())
 }
 
-async fn create<R: Runtime>(call: &ApiCall<'_, R>, spec: TokenWish) -> Result<Response<'static>, ErrorCode> {
+async fn create<R: Runtime>(
+    call: &ApiCall<'_, R>,
+    spec: NewTokenRequest,
+) -> Result<Response<'static>, ErrorCode> {
     let (core, settings) = (call.core, check_token_access(call)?.clone());
     if spec.owner != spec.requester {
         call.permit().user(Operation::CreateTokens, &spec.owner)?;

@@ -7,7 +7,7 @@ use wire::delete_groups::{GroupResult, Request, Response};
 
 use super::call::{ApiCall, RequestError};
 use super::group;
-use crate::group::{Answer, Ask};
+use crate::group::{GroupRequest, GroupResponse};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::errors;
@@ -23,12 +23,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     for name in request.groups_names.iter().filter(|name| seen.insert(**name)) {
         let outcome = match permit.group(Operation::Delete, name) {
             Ok(()) => {
-                group::call_coordinator(call.core, name, Ask::Delete { group: (*name).to_owned() }).await
+                group::call_coordinator(call.core, name, GroupRequest::Delete { group: (*name).to_owned() })
+                    .await
             }
             Err(code) => Err(code),
         };
         let error_code = match outcome {
-            Ok(Answer::Delete(result)) => errors::from_group_result(result),
+            Ok(GroupResponse::Delete(result)) => errors::from_group_result(result),
             Ok(other) => unreachable!("unexpected coordinator response to DeleteGroups: {other:?}"),
             Err(code) => code,
         };

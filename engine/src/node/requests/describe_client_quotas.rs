@@ -11,7 +11,7 @@ use wire::describe_client_quotas::{
 use super::call::{ApiCall, RequestError};
 use super::quota_entity;
 use crate::io::Runtime;
-use crate::metadata::{Amount, Operation, QuotaEntity, Quoted};
+use crate::metadata::{Operation, QuotaEntity, QuotaEntityName, QuotaValue};
 use crate::node::errors::{ApiError, authorization_failure};
 
 pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -22,7 +22,7 @@ pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestE
         Ok(()) => {
             let found =
                 catalog.image().quotas().iter().filter(|(entity, _)| matches_filter(&request, entity));
-            let entry = |(entity, amounts): (&QuotaEntity, &BTreeMap<String, Amount>)| Entry {
+            let entry = |(entity, amounts): (&QuotaEntity, &BTreeMap<String, QuotaValue>)| Entry {
                 entity: quota_entity::to_wire(entity),
                 values: amounts
                     .iter()
@@ -48,8 +48,8 @@ fn matches_filter(request: &Request<'_>, entity: &QuotaEntity) -> bool {
     let component_matches = |component: &Component<'_>| {
         let part = quota_entity::component(entity, component.entity_type).and_then(Option::as_ref);
         match (component.match_type, component.r#match, part) {
-            (MATCH_EXACT, Some(name), Some(Quoted::Name(entity_name))) => entity_name == name,
-            (MATCH_DEFAULT, _, Some(Quoted::Default)) | (MATCH_ANY, _, Some(_)) => true,
+            (MATCH_EXACT, Some(name), Some(QuotaEntityName::Name(entity_name))) => entity_name == name,
+            (MATCH_DEFAULT, _, Some(QuotaEntityName::Default)) | (MATCH_ANY, _, Some(_)) => true,
             _ => false,
         }
     };

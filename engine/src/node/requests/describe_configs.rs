@@ -11,7 +11,7 @@ use wire::describe_configs::{
 
 use super::call::{ApiCall, RequestError};
 use super::config_resource::{authorize, check_broker, unsupported};
-use crate::config::{Described, own_group, topic};
+use crate::config::{DescribedSetting, group_overrides, topic};
 use crate::controller::check_topic_name;
 use crate::io::Runtime;
 use crate::metadata::{ConfigResource, Operation};
@@ -115,7 +115,7 @@ fn settings<R: Runtime>(
     core: &Core<R>,
     catalog: &Catalog,
     requested: &Resource<'_>,
-) -> Result<Vec<Described>, ApiError> {
+) -> Result<Vec<DescribedSetting>, ApiError> {
     let name = requested.resource_name;
     match requested.resource_type {
         RESOURCE_TOPIC => {
@@ -138,21 +138,21 @@ fn settings<R: Runtime>(
         RESOURCE_GROUP => {
             let empty = BTreeMap::new();
             let overrides = catalog.image().group_configs().get(name).unwrap_or(&empty);
-            Ok(own_group::describe(overrides, catalog.broker()))
+            Ok(group_overrides::describe(overrides, catalog.broker()))
         }
         other => Err(unsupported(other)),
     }
 }
 
 /// Describes only the cluster-wide broker defaults that were set dynamically.
-fn cluster_defaults<R: Runtime>(core: &Core<R>, catalog: &Catalog) -> Vec<Described> {
+fn cluster_defaults<R: Runtime>(core: &Core<R>, catalog: &Catalog) -> Vec<DescribedSetting> {
     let empty = BTreeMap::new();
     let set = catalog.image().configs(ConfigResource::AllBrokers).unwrap_or(&empty);
     let Ok(settings) = core.node.settings.with_dynamic(set, &empty) else { return Vec::new() };
     settings.describe().into_iter().filter(|d| set.contains_key(&*d.name)).collect()
 }
 
-fn config(described: Described, request: &Request<'_>) -> Config<'static> {
+fn config(described: DescribedSetting, request: &Request<'_>) -> Config<'static> {
     let synonyms = if request.include_synonyms { described.synonyms } else { Vec::new() };
     Config {
         name: described.name,

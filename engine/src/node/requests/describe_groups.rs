@@ -9,7 +9,7 @@ use wire::describe_groups::{DescribedGroup, DescribedMember, Request, Response};
 use super::call::{ApiCall, RequestError};
 use super::group::{CoordinatorLocation, GroupResponseBudget};
 use super::{group, operations};
-use crate::group::Described;
+use crate::group::GroupDescription;
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
 use crate::node::coordinators::host::CoordinatorNotReady;
@@ -63,7 +63,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
 async fn describe<R: Runtime>(
     core: &Rc<Core<R>>,
     name: &str,
-) -> Result<Option<Described>, CoordinatorNotReady> {
+) -> Result<Option<GroupDescription>, CoordinatorNotReady> {
     let CoordinatorLocation { partition, core: owner } = group::coordinator_of(core, name)?;
     let name = name.to_owned();
     core.call(owner, move |core| async move { core.groups.describe_local_group(partition, &name) }).await
@@ -81,7 +81,7 @@ fn missing(name: &str, version: i16) -> DescribedGroup<'_> {
     }
 }
 
-fn to_wire(described: Described) -> DescribedGroup<'static> {
+fn to_wire(described: GroupDescription) -> DescribedGroup<'static> {
     let members = described.members.into_iter().map(|m| DescribedMember {
         member_id: Cow::Owned(m.id),
         group_instance_id: m.instance.map(Cow::Owned),

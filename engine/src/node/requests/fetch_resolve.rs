@@ -8,7 +8,7 @@ use wire::{ErrorCode, LeaderIdAndEpoch};
 
 use super::fetch_reader::FetchReader;
 use crate::base::{LeaderEpoch, Offset, PartitionKey, TopicId};
-use crate::fetch::{Asked, Session, TopicRef};
+use crate::fetch::{PartitionFetchParams, Session, TopicRef};
 use crate::io::Runtime;
 use crate::metadata::Image;
 use crate::node::catalog::{Catalog, TopicEntry};
@@ -17,8 +17,8 @@ use crate::node::fetch::target::FetchTarget;
 use crate::shard::Isolation;
 
 /// Extracts the fetch parameters of one requested partition.
-pub(crate) fn fetch_params(partition: &Partition) -> Asked {
-    Asked {
+pub(crate) fn fetch_params(partition: &Partition) -> PartitionFetchParams {
+    PartitionFetchParams {
         partition: partition.partition,
         leader_epoch: partition.current_leader_epoch,
         offset: partition.fetch_offset,
@@ -119,7 +119,7 @@ fn resolve_partition<R: Runtime>(
     (core, image, reader): (&Core<R>, &Image, FetchReader<'_>),
     entry: Option<&Rc<TopicEntry>>,
     by_id: bool,
-    requested: &Asked,
+    requested: &PartitionFetchParams,
 ) -> FetchTarget {
     let mut target = FetchTarget {
         core: core.id,

@@ -11,7 +11,7 @@ use super::fetch_reader::FetchReader;
 use super::fetch_resolve;
 use super::fetch_resolve::fetch_params;
 use crate::base::{Instant, TopicId};
-use crate::fetch::{Outcome, SessionError, TopicRef};
+use crate::fetch::{PartitionFetchStatus, SessionError, TopicRef};
 use crate::io::Runtime;
 use crate::node::core::Core;
 use crate::node::fetch::plan::FetchSessionMode;
@@ -109,10 +109,10 @@ fn topic_ref(by_id: bool, name: &str, id: uuid::Uuid) -> TopicRef<'_> {
     if by_id { TopicRef::Id(TopicId(id)) } else { TopicRef::Name(name) }
 }
 
-fn outcome(target: &FetchTarget) -> Outcome {
+fn outcome(target: &FetchTarget) -> PartitionFetchStatus {
     match target.bounds.filter(|_| target.error.is_none()) {
-        None => Outcome { high_watermark: -1, log_start: -1, bytes: 0, special: true },
-        Some(bounds) => Outcome {
+        None => PartitionFetchStatus { high_watermark: -1, log_start: -1, bytes: 0, special: true },
+        Some(bounds) => PartitionFetchStatus {
             high_watermark: bounds.high_watermark.0,
             log_start: bounds.log_start.0,
             bytes: target.bytes,

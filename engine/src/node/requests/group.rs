@@ -6,7 +6,7 @@ use std::rc::Rc;
 use wire::ErrorCode;
 
 use crate::base::CoreId;
-use crate::group::{Answer, Ask};
+use crate::group::{GroupRequest, GroupResponse};
 use crate::io::Runtime;
 use crate::metadata::Partition;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
@@ -69,11 +69,16 @@ pub(crate) fn coordinator_of<R: Runtime>(
 pub(crate) async fn call_coordinator<R: Runtime>(
     core: &Rc<Core<R>>,
     group: &str,
-    command: Ask,
-) -> Result<Answer, ErrorCode> {
+    command: GroupRequest,
+) -> Result<GroupResponse, ErrorCode> {
     // Standalone consumers may store offsets under the empty group ID, but it cannot have members.
-    let is_membership =
-        matches!(command, Ask::Join(_) | Ask::Sync(_) | Ask::Heartbeat(_) | Ask::Leave { .. });
+    let is_membership = matches!(
+        command,
+        GroupRequest::Join(_)
+            | GroupRequest::Sync(_)
+            | GroupRequest::Heartbeat(_)
+            | GroupRequest::Leave { .. }
+    );
     if group.is_empty() && is_membership {
         return Err(ErrorCode::InvalidGroupId);
     }

@@ -24,7 +24,9 @@ use super::{
 };
 use crate::base::CoreId;
 use crate::io::Runtime;
-use crate::node::connection::client::{Client, ClientIdentity, FrameOutcome, MigratingConnection, Service};
+use crate::node::connection::client::{
+    AuthenticatedClient, Client, FrameOutcome, MigratingConnection, Service,
+};
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
@@ -33,7 +35,7 @@ use crate::node::fetch::plan::FetchScratch;
 use crate::node::limits::SMALL_REQUEST_BYTES_MAX;
 use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::node::measure::counters::CloseReason;
-use crate::security::{Login, Quota, Who};
+use crate::security::{ClientIdentity, Login, Quota};
 
 /// Serves the connections of one core.
 pub struct RequestHandler<R: Runtime> {
@@ -205,17 +207,19 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
             peer,
             listener,
             affinity: ConnectionAffinity::new(node.slots.take(self.core.id), migrated_at),
-            caller: Rc::new(identity.map_or_else(|| Who::anonymous(peer.ip()), |identity| identity.caller)),
+            caller: Rc::new(
+                identity.map_or_else(|| ClientIdentity::anonymous(peer.ip()), |identity| identity.caller),
+            ),
             login: uses_sasl.then(|| Box::new(login.unwrap_or_default())),
             throttle: throttle::Throttle::default(),
             fetch: FetchScratch::default(),
         }
     }
 
-    fn identity(&self, session: &ConnectionState<R>) -> Option<ClientIdentity> {
+    fn identity(&self, session: &ConnectionState<R>) -> Option<AuthenticatedClient> {
         let mechanism = session.login.as_ref().and_then(|login| login.mechanism());
         let has_identity = session.login.is_none() || mechanism.is_some();
-        has_identity.then(|| ClientIdentity { caller: (*session.caller).clone(), mechanism })
+        has_identity.then(|| AuthenticatedClient { caller: (*session.caller).clone(), mechanism })
     }
 
     fn is_unauthenticated(&self, session: &ConnectionState<R>) -> bool {

@@ -4,7 +4,7 @@ use wire::heartbeat::{Request, Response};
 
 use super::call::{ApiCall, RequestError};
 use super::group;
-use crate::group::{Answer, Ask, MemberRef};
+use crate::group::{GroupRequest, GroupResponse, MemberRef};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::errors;
@@ -18,11 +18,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         instance: request.group_instance_id.map(str::to_owned),
     };
     let outcome = match call.permit().group(Operation::Read, request.group_id) {
-        Ok(()) => group::call_coordinator(call.core, request.group_id, Ask::Heartbeat(member)).await,
+        Ok(()) => group::call_coordinator(call.core, request.group_id, GroupRequest::Heartbeat(member)).await,
         Err(code) => Err(code),
     };
     let error_code = match outcome {
-        Ok(Answer::Heartbeat(result)) => errors::from_group_result(result),
+        Ok(GroupResponse::Heartbeat(result)) => errors::from_group_result(result),
         Ok(other) => unreachable!("unexpected coordinator response to Heartbeat: {other:?}"),
         Err(code) => code,
     };

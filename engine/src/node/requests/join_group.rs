@@ -9,7 +9,7 @@ use wire::join_group::{Member, Request, Response};
 
 use super::call::{ApiCall, RequestError};
 use super::group;
-use crate::group::{Answer, Ask, JoinAsk, MemberRef, Protocol};
+use crate::group::{GroupRequest, GroupResponse, JoinGroupRequest, MemberRef, Protocol};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::errors;
@@ -21,7 +21,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.protocols.len())?;
     let member = request.member_id.to_owned();
     let session = millis(request.session_timeout_ms);
-    let command = JoinAsk {
+    let command = JoinGroupRequest {
         who: MemberRef {
             group: request.group_id.to_owned(),
             generation: -1,
@@ -45,11 +45,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     };
     let authorized = call.permit().group(Operation::Read, request.group_id);
     let outcome = match authorized {
-        Ok(()) => group::call_coordinator(call.core, request.group_id, Ask::Join(command)).await,
+        Ok(()) => group::call_coordinator(call.core, request.group_id, GroupRequest::Join(command)).await,
         Err(code) => Err(code),
     };
     let joined = match outcome {
-        Ok(Answer::Join(result)) => {
+        Ok(GroupResponse::Join(result)) => {
             result.map_err(|(error, member)| (errors::from_group_error(error), member))
         }
         Ok(other) => unreachable!("unexpected coordinator response to JoinGroup: {other:?}"),

@@ -7,7 +7,7 @@ use wire::leave_group::{MemberResult, Request, Response};
 
 use super::call::{ApiCall, RequestError};
 use super::group;
-use crate::group::{Answer, Ask, Leaver};
+use crate::group::{GroupRequest, GroupResponse, LeavingMember};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::errors;
@@ -18,21 +18,21 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let request: Request<'_> = call.decode()?;
     RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.members.len())?;
     let members = if version <= 2 {
-        vec![Leaver { member: request.member_id.to_owned(), instance: None }]
+        vec![LeavingMember { member: request.member_id.to_owned(), instance: None }]
     } else {
-        let leaver = |m: &wire::leave_group::Member<'_>| Leaver {
+        let leaver = |m: &wire::leave_group::Member<'_>| LeavingMember {
             member: m.member_id.to_owned(),
             instance: m.group_instance_id.map(str::to_owned),
         };
         request.members.iter().map(leaver).collect()
     };
-    let command = Ask::Leave { group: request.group_id.to_owned(), members };
+    let command = GroupRequest::Leave { group: request.group_id.to_owned(), members };
     let outcome = match call.permit().group(Operation::Read, request.group_id) {
         Ok(()) => group::call_coordinator(call.core, request.group_id, command).await,
         Err(code) => Err(code),
     };
     let left = match outcome {
-        Ok(Answer::Leave(result)) => result.map_err(errors::from_group_error),
+        Ok(GroupResponse::Leave(result)) => result.map_err(errors::from_group_error),
         Ok(other) => unreachable!("unexpected coordinator response to LeaveGroup: {other:?}"),
         Err(code) => Err(code),
     };

@@ -8,7 +8,7 @@ use wire::offset_commit::{PartitionResult, Request, Response, Topic, TopicResult
 use super::call::{ApiCall, RequestError, RequestPacer};
 use super::group;
 use crate::base::TopicId;
-use crate::group::{Answer, Ask, CommitAsk, CommitOffset, MemberRef};
+use crate::group::{CommitOffset, GroupRequest, GroupResponse, MemberRef, OffsetCommitRequest};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
@@ -66,10 +66,17 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         // search until they time out.
         vec![ErrorCode::KafkaStorageError; offset_count]
     } else {
-        let command =
-            CommitAsk { who: member, knows_epochs: version >= 9, retention_ms, transaction: None, offsets };
-        match group::call_coordinator(call.core, request.group_id, Ask::Commit(command)).await {
-            Ok(Answer::Commit(results)) => results.into_iter().map(errors::from_group_result).collect(),
+        let command = OffsetCommitRequest {
+            who: member,
+            knows_epochs: version >= 9,
+            retention_ms,
+            transaction: None,
+            offsets,
+        };
+        match group::call_coordinator(call.core, request.group_id, GroupRequest::Commit(command)).await {
+            Ok(GroupResponse::Commit(results)) => {
+                results.into_iter().map(errors::from_group_result).collect()
+            }
             Ok(other) => unreachable!("unexpected coordinator response to OffsetCommit: {other:?}"),
             Err(code) => vec![code; offset_count],
         }

@@ -8,7 +8,7 @@ use wire::offset_delete::{PartitionResult, Request, Response, TopicResult};
 use super::call::{ApiCall, RequestError};
 use super::group;
 use crate::controller::TOPIC_NAME_BYTES_MAX;
-use crate::group::{Answer, Ask};
+use crate::group::{GroupRequest, GroupResponse};
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
 use crate::node::errors;
@@ -27,13 +27,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             t.partitions.iter().map(move |p| (name.to_owned(), p.partition_index))
         })
         .collect();
-    let command = Ask::DeleteOffsets { group: request.group_id.to_owned(), partitions };
+    let command = GroupRequest::DeleteOffsets { group: request.group_id.to_owned(), partitions };
     let outcome = match permit.group(Operation::Delete, request.group_id) {
         Ok(()) => group::call_coordinator(call.core, request.group_id, command).await,
         Err(code) => Err(code),
     };
     let results = match outcome {
-        Ok(Answer::DeleteOffsets(results)) => results.map_err(errors::from_group_error),
+        Ok(GroupResponse::DeleteOffsets(results)) => results.map_err(errors::from_group_error),
         Ok(other) => unreachable!("unexpected coordinator response to OffsetDelete: {other:?}"),
         Err(code) => Err(code),
     };

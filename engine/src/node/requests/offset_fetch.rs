@@ -15,7 +15,7 @@ use super::group;
 use super::group::{CoordinatorLocation, GroupResponseBudget};
 use crate::base::TopicId;
 use crate::controller::TOPIC_NAME_BYTES_MAX;
-use crate::group::{Committed, Fetched};
+use crate::group::{FetchedOffsets, OffsetAndMetadata};
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
 use crate::node::errors;
@@ -169,12 +169,12 @@ async fn offsets<R: Runtime>(
     group: &str,
     member: (Option<&str>, i32),
     requested: Option<Vec<RequestedTopic>>,
-) -> Result<(Vec<(RequestedTopic, Vec<Fetched>)>, ErrorCode), RequestError> {
+) -> Result<(Vec<(RequestedTopic, Vec<FetchedOffsets>)>, ErrorCode), RequestError> {
     let permit = call.permit();
     if let Err(code) = permit.group(Operation::Describe, group) {
         // Up to version 1 each partition carries the error.
         let none = |a: RequestedTopic| {
-            let no_offset = |&partition: &i32| Fetched {
+            let no_offset = |&partition: &i32| FetchedOffsets {
                 topic: String::new(),
                 partition,
                 committed: None,
@@ -222,13 +222,13 @@ async fn offsets<R: Runtime>(
     match requested {
         Some(list) => {
             for requested in list {
-                let none = |partition| Fetched {
+                let none = |partition| FetchedOffsets {
                     topic: String::new(),
                     partition,
                     committed: None,
                     is_unstable: false,
                 };
-                let partitions: Vec<Fetched> =
+                let partitions: Vec<FetchedOffsets> =
                     requested.partitions.iter().map(|&p| fetched.next().unwrap_or_else(|| none(p))).collect();
                 topics.push((requested, partitions));
             }
@@ -256,7 +256,7 @@ async fn offsets<R: Runtime>(
 /// Like [`offset_fields`], but returns no offset if the client may not describe the topic.
 fn authorized_offset_fields(
     denied: Option<ErrorCode>,
-    fetched: &Fetched,
+    fetched: &FetchedOffsets,
     require_stable: bool,
 ) -> ((i64, i32, Cow<'static, str>), ErrorCode) {
     match denied {
@@ -267,11 +267,14 @@ fn authorized_offset_fields(
 
 /// Returns the committed offset, leader epoch and metadata. They are -1 and empty if nothing was committed, or if
 /// `require_stable` is set and an open transaction may still change the offset.
-fn offset_fields(fetched: &Fetched, require_stable: bool) -> ((i64, i32, Cow<'static, str>), ErrorCode) {
+fn offset_fields(
+    fetched: &FetchedOffsets,
+    require_stable: bool,
+) -> ((i64, i32, Cow<'static, str>), ErrorCode) {
     let no_offset = (-1, -1, Cow::Borrowed(""));
     if require_stable && fetched.is_unstable {
         return (no_offset, ErrorCode::UnstableOffsetCommit);
     }
-    let fields = |c: &Committed| (c.offset, c.leader_epoch, Cow::Owned(c.metadata.clone()));
+    let fields = |c: &OffsetAndMetadata| (c.offset, c.leader_epoch, Cow::Owned(c.metadata.clone()));
     (fetched.committed.as_ref().map_or(no_offset, fields), ErrorCode::None)
 }

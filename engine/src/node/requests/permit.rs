@@ -11,7 +11,7 @@ use crate::io::Runtime;
 use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
 use crate::node::core::Core;
 use crate::node::measure::counters::Counters;
-use crate::security::{Audit, Authorizer, Who};
+use crate::security::{Audit, Authorizer, ClientIdentity};
 
 /// Checks one client's operations against the ACLs. Methods that return an error code also count the denial and write
 /// it to the audit log.
@@ -24,14 +24,14 @@ pub(crate) struct Permit {
 #[derive(Clone)]
 struct AuthorizationContext {
     authorizer: Rc<Authorizer>,
-    caller: Rc<Who>,
+    caller: Rc<ClientIdentity>,
     audit: Rc<Audit>,
     counters: Rc<Counters>,
     now: Now,
 }
 
 impl Permit {
-    pub(crate) fn of<R: Runtime>(core: &Core<R>, caller: &Rc<Who>) -> Permit {
+    pub(crate) fn of<R: Runtime>(core: &Core<R>, caller: &Rc<ClientIdentity>) -> Permit {
         let context = core.catalog().authorizer().map(|authorizer| AuthorizationContext {
             authorizer: authorizer.clone(),
             caller: caller.clone(),

@@ -13,7 +13,7 @@ use super::call::{ConnectionState, RequestError};
 use super::permit::Permit;
 use super::produce_check::{ValidatedBatch, validate_inline, validate_offloaded};
 use super::produce_remote::{RemoteAppends, RemotePart, log_append_time, timed};
-use crate::base::{CoreId, Now, PartitionKey, Present, TopicId, Verification};
+use crate::base::{CoreId, Now, PartitionKey, TimeEstimate, TopicId, Verification};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::TopicEntry;
@@ -104,7 +104,7 @@ pub(crate) async fn serve<R: Runtime>(
         }
         _ => Admissions::default(),
     };
-    let Present { now, later_max_ms } = core.shard.clock().present(core.runtime.now());
+    let TimeEstimate { now, later_max_ms } = core.shard.clock().present(core.runtime.now());
     let in_transaction = request.transactional_id.is_some();
     let context =
         ProduceContext { core, now, later_max_ms, version, acks: request.acks, in_transaction, admissions };

@@ -15,7 +15,7 @@ use crate::config::TopicSettings;
 use crate::io::Runtime;
 use crate::node::core::Core;
 use crate::record::{
-    BatchError, BatchHeader, BatchSummary, Codec, Compression, InflateError, Inspector, Limits, Patch,
+    BatchError, BatchHeader, BatchSummary, BatchValidator, Codec, Compression, InflateError, Limits, Patch,
 };
 
 /// The most record bytes that are decompressed on the core's thread. This takes 30 to 45 µs, or 120 µs with gzip. A
@@ -58,7 +58,7 @@ fn target_compression(compression: Option<Compression>, codec: Codec) -> Option<
 
 /// Validates and recompresses a batch on the core's thread. Returns [`NeedsOffload`] if that would take too long.
 pub(crate) fn validate_inline<'a>(
-    inspector: &RefCell<Inspector>,
+    inspector: &RefCell<BatchValidator>,
     settings: &TopicSettings,
     limits: &Limits,
     batch: &'a [u8],
@@ -99,7 +99,7 @@ pub(crate) async fn validate_offloaded<'a, R: Runtime>(
     NeedsOffload { summary }: NeedsOffload,
 ) -> Result<ValidatedBatch<'a>, BatchError> {
     thread_local! {
-        static INSPECTOR: RefCell<Inspector> = RefCell::default();
+        static INSPECTOR: RefCell<BatchValidator> = RefCell::default();
     }
     let reservation = core.offload.acquire(batch.len()).await;
     let mut copy = Vec::with_capacity(batch.len());

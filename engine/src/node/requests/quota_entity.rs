@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use wire::ErrorCode;
 use wire::describe_client_quotas::Entity;
 
-use crate::metadata::{QuotaEntity, Quoted};
+use crate::metadata::{QuotaEntity, QuotaEntityName};
 use crate::node::errors::ApiError;
 
 const USER: &str = "user";
@@ -16,7 +16,10 @@ const IP: &str = "ip";
 const NAME_BYTES_MAX: usize = 1024;
 
 /// Returns the entity's component of the given type, or `None` if the type is unknown.
-pub(crate) fn component<'a>(entity: &'a QuotaEntity, entity_type: &str) -> Option<&'a Option<Quoted>> {
+pub(crate) fn component<'a>(
+    entity: &'a QuotaEntity,
+    entity_type: &str,
+) -> Option<&'a Option<QuotaEntityName>> {
     match entity_type {
         USER => Some(&entity.user),
         CLIENT_ID => Some(&entity.client_id),
@@ -48,7 +51,7 @@ pub(crate) fn parse<'a>(
         if name.is_some_and(str::is_empty) {
             return invalid(format!("Empty {entity_type} not supported"));
         }
-        *slot = Some(name.map_or(Quoted::Default, |name| Quoted::Name(name.to_owned())));
+        *slot = Some(name.map_or(QuotaEntityName::Default, |name| QuotaEntityName::Name(name.to_owned())));
     }
     match &entity {
         QuotaEntity { user: None, client_id: None, ip: None } => {
@@ -57,7 +60,9 @@ pub(crate) fn parse<'a>(
         QuotaEntity { ip: Some(_), user, client_id } if user.is_some() || client_id.is_some() => {
             invalid("Invalid quota entity combination".to_owned())
         }
-        QuotaEntity { ip: Some(Quoted::Name(ip)), .. } if ip.parse::<core::net::IpAddr>().is_err() => {
+        QuotaEntity { ip: Some(QuotaEntityName::Name(ip)), .. }
+            if ip.parse::<core::net::IpAddr>().is_err() =>
+        {
             invalid(format!("{ip} is not a valid IP or resolvable host."))
         }
         _ => Ok(entity),
@@ -67,10 +72,10 @@ pub(crate) fn parse<'a>(
 /// Converts an entity to its wire format.
 pub(crate) fn to_wire(entity: &QuotaEntity) -> Vec<Entity<'static>> {
     let parts = [(USER, &entity.user), (CLIENT_ID, &entity.client_id), (IP, &entity.ip)];
-    let convert = |(entity_type, part): (&'static str, &Option<Quoted>)| {
+    let convert = |(entity_type, part): (&'static str, &Option<QuotaEntityName>)| {
         let entity_name = match part.as_ref()? {
-            Quoted::Default => None,
-            Quoted::Name(name) => Some(Cow::Owned(name.clone())),
+            QuotaEntityName::Default => None,
+            QuotaEntityName::Name(name) => Some(Cow::Owned(name.clone())),
         };
         Some(Entity { entity_type: Cow::Borrowed(entity_type), entity_name })
     };

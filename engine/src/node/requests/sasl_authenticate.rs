@@ -20,7 +20,7 @@ use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::core::Core;
 use crate::node::process::Node;
-use crate::security::{Book, LoginError, Said, live_hmac};
+use crate::security::{CredentialStore, LoginError, SaslReply, live_hmac};
 
 /// The credentials that clients of one listener are authenticated against.
 struct ListenerCredentials<'a> {
@@ -38,7 +38,7 @@ impl ListenerCredentials<'_> {
     }
 }
 
-impl Book for ListenerCredentials<'_> {
+impl CredentialStore for ListenerCredentials<'_> {
     fn is_password(&self, user: &str, password: &str) -> bool {
         // Compare even for an unknown user, so that timing does not reveal which users exist.
         let stored = self.security.passwords.get(user);
@@ -139,7 +139,7 @@ fn process_message<R: Runtime>(
     core: &Rc<Core<R>>,
     session: &mut ConnectionState<R>,
     message: &[u8],
-) -> Result<(Said, Duration), LoginError> {
+) -> Result<(SaslReply, Duration), LoginError> {
     let node = &core.node;
     let (catalog, now) = (core.catalog(), core.now());
     let security = &node.settings.security.listeners[session.listener];

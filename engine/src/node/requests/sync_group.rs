@@ -7,7 +7,7 @@ use wire::sync_group::{Request, Response};
 
 use super::call::{ApiCall, RequestError};
 use super::group;
-use crate::group::{Answer, Ask, MemberRef, SyncAsk};
+use crate::group::{GroupRequest, GroupResponse, MemberRef, SyncGroupRequest};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::errors;
@@ -16,7 +16,7 @@ use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.assignments.len())?;
-    let command = SyncAsk {
+    let command = SyncGroupRequest {
         who: MemberRef {
             group: request.group_id.to_owned(),
             generation: request.generation_id,
@@ -33,11 +33,11 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     };
     let authorized = call.permit().group(Operation::Read, request.group_id);
     let outcome = match authorized {
-        Ok(()) => group::call_coordinator(call.core, request.group_id, Ask::Sync(command)).await,
+        Ok(()) => group::call_coordinator(call.core, request.group_id, GroupRequest::Sync(command)).await,
         Err(code) => Err(code),
     };
     let synced = match outcome {
-        Ok(Answer::Sync(result)) => result.map_err(errors::from_group_error),
+        Ok(GroupResponse::Sync(result)) => result.map_err(errors::from_group_error),
         Ok(other) => unreachable!("unexpected coordinator response to SyncGroup: {other:?}"),
         Err(code) => Err(code),
     };

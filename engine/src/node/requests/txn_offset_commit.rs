@@ -11,7 +11,7 @@ use super::call::{ApiCall, RequestError, RequestPacer};
 use super::group::CoordinatorLocation;
 use super::{group, partition_lookup};
 use crate::base::{CoreId, PartitionKey, ProducerEpoch, ProducerId, TopicId, Verification};
-use crate::group::{Answer, Ask, CommitAsk, CommitOffset, InTransaction, MemberRef};
+use crate::group::{CommitOffset, GroupRequest, GroupResponse, MemberRef, OffsetCommitRequest, TxnContext};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
@@ -114,7 +114,7 @@ async fn commit<R: Runtime>(
             Some(code) => return fail_all(map_verification_error(*code, version)),
         }
     }
-    let command = CommitAsk {
+    let command = OffsetCommitRequest {
         who: MemberRef {
             group: request.group_id.to_owned(),
             generation: request.generation_id,
@@ -123,15 +123,15 @@ async fn commit<R: Runtime>(
         },
         knows_epochs: true,
         retention_ms: None,
-        transaction: Some(InTransaction {
+        transaction: Some(TxnContext {
             producer: ProducerId(request.producer_id),
             epoch: ProducerEpoch(request.producer_epoch),
             verification,
         }),
         offsets,
     };
-    match group::call_coordinator(call.core, request.group_id, Ask::Commit(command)).await {
-        Ok(Answer::Commit(results)) => {
+    match group::call_coordinator(call.core, request.group_id, GroupRequest::Commit(command)).await {
+        Ok(GroupResponse::Commit(results)) => {
             let code = |result| match errors::from_group_result(result) {
                 ErrorCode::StaleMemberEpoch if version < VERSION_WITH_IDS => ErrorCode::IllegalGeneration,
                 code => code,

@@ -12,8 +12,8 @@ use crate::config::BrokerSettings;
 use crate::controller::{BrokerRegistration, BrokerStart, ControllerContext, read_only_image, start_records};
 use crate::io::Disk;
 use crate::metadata::{
-    AppendError, Belongs, Broker, ConfigResource, Image, MetadataRecord, OpenError, ProgressFile, ReplicaKey,
-    StartHistory, belongs, has_journals,
+    AppendError, Broker, ConfigResource, Image, MetadataRecord, OpenError, ProgressFile, QuorumMembership,
+    ReplicaKey, StartHistory, belongs, has_journals,
 };
 use crate::node::bootstrap::membership::Membership;
 use crate::node::catalog::Catalog;
@@ -66,8 +66,8 @@ pub(super) async fn boot<D: Disk>(
     let own = ReplicaKey { node: setup.settings.node_id, directory: setup.directory };
     let read_only = if setup.read_only { Some(belongs(disk).await?) } else { None };
     let mut member = match read_only {
-        Some(Belongs::To(voters)) => open_read_only(setup, disk, own, &voters).await?,
-        Some(Belongs::Observes) => open_read_only(setup, disk, own, &[]).await?,
+        Some(QuorumMembership::To(voters)) => open_read_only(setup, disk, own, &voters).await?,
+        Some(QuorumMembership::Observes) => open_read_only(setup, disk, own, &[]).await?,
         _ => QuorumMember::open(disk.clone(), own, &membership.voters).await?,
     };
     let deleted = member.take_deleted();

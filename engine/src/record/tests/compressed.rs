@@ -1,8 +1,8 @@
 //! Compressed batches are judged as plain ones are, whatever comes out of them and however much.
 
 use super::super::codec::is_lz4_for_all;
-use super::super::plain::WINDOW_BYTES;
 use super::super::records::bytes_of_next;
+use super::super::streaming::WINDOW_BYTES;
 use super::*;
 
 const PACKED: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
@@ -17,7 +17,7 @@ fn packed(codec: Codec, plain: &[u8]) -> Vec<u8> {
 
 /// Judges the plain batch and the same one in every codec, and demands one judgement.
 fn judged_alike(what: &str, plain: &[u8], limits: &Limits) -> Result<BatchSummary, BatchError> {
-    let mut inspector = Inspector::default();
+    let mut inspector = BatchValidator::default();
     let judged = inspector.validate(plain, limits);
     for codec in PACKED {
         let packed = inspector.validate(&packed(codec, plain), limits);
@@ -44,7 +44,7 @@ fn a_batch_that_does_not_inflate_is_refused() {
         for cut in HEADER_BYTES..batch.len() {
             let error = validate(&resealed(batch[..cut].to_vec()), &limits()).expect_err("it was cut");
             assert!(
-                matches!(error.blame(), Blame::Corrupt | Blame::InvalidRecord),
+                matches!(error.blame(), BatchErrorKind::Corrupt | BatchErrorKind::InvalidRecord),
                 "{codec:?} {cut}: {error}"
             );
         }
@@ -52,7 +52,11 @@ fn a_batch_that_does_not_inflate_is_refused() {
         validate(&resealed(longer), &limits()).expect_err("something follows the records");
         let noise: Vec<u8> = (0..300_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
         let noise = resealed([&batch[..HEADER_BYTES], &noise].concat());
-        assert_eq!(validate(&noise, &limits()).expect_err("noise").blame(), Blame::Corrupt, "{codec:?}");
+        assert_eq!(
+            validate(&noise, &limits()).expect_err("noise").blame(),
+            BatchErrorKind::Corrupt,
+            "{codec:?}"
+        );
     }
 }
 
@@ -65,11 +69,11 @@ fn a_bomb_is_refused() {
         let bomb = packed(codec, &plain);
         let error = validate(&bomb, &limits()).expect_err("8 MiB where 4 are allowed");
         assert_eq!(error, BatchError::Inflate(InflateError::TooLarge { max: INFLATE_MAX }), "{codec:?}");
-        assert_eq!(error.blame(), Blame::TooLarge);
+        assert_eq!(error.blame(), BatchErrorKind::TooLarge);
         let all = Limits { inflate_bytes_max: plain.len() - HEADER_BYTES, ..limits() };
         assert_eq!(validate(&bomb, &all).map(|s| s.plain_bytes), Ok(plain.len() - HEADER_BYTES), "{codec:?}");
         let less = Limits { inflate_bytes_max: plain.len() - HEADER_BYTES - 1, ..limits() };
-        assert_eq!(validate(&bomb, &less).map_err(|e| e.blame()), Err(Blame::TooLarge), "{codec:?}");
+        assert_eq!(validate(&bomb, &less).map_err(|e| e.blame()), Err(BatchErrorKind::TooLarge), "{codec:?}");
     }
 }
 
@@ -86,7 +90,11 @@ fn a_record_that_inflates_beyond_the_topics_limit_is_refused_as_kafka_counts_it(
             let judged = |max| validate(&batch, &Limits { inflated_record_bytes_max: max, ..limits() });
             assert!(judged(length).is_ok(), "{codec:?} {size}");
             let error = judged(length - 1).expect_err("one byte too long");
-            assert_eq!((error.blame(), error.records()), (Blame::InvalidRecord, vec![1]), "{codec:?} {size}");
+            assert_eq!(
+                (error.blame(), error.records()),
+                (BatchErrorKind::InvalidRecord, vec![1]),
+                "{codec:?} {size}"
+            );
         }
         let one = Limits { inflated_record_bytes_max: 1, ..limits() };
         assert!(validate(&plain, &one).is_ok(), "a plain batch is as long as it is");
@@ -100,7 +108,11 @@ fn a_batch_that_lies_about_its_count_is_refused() {
         let lie = tampered(&batch, 23, &(count - 1).to_be_bytes());
         let lie = tampered(&lie, 57, &count.to_be_bytes());
         let error = judged_alike("count", &lie, &limits()).expect_err("three records");
-        assert_eq!((error.blame(), error.records()), (Blame::InvalidRecord, vec![count.min(3)]), "{count}");
+        assert_eq!(
+            (error.blame(), error.records()),
+            (BatchErrorKind::InvalidRecord, vec![count.min(3)]),
+            "{count}"
+        );
     }
 }
 
@@ -114,7 +126,7 @@ fn a_batch_that_lies_about_its_offsets_is_refused() {
         let delta = HEADER_BYTES + 8 * index + 3;
         let lie = tampered(&batch, delta, &[batch[delta] + 2]);
         let error = judged_alike("offset", &lie, &limits()).expect_err("not its place");
-        assert_eq!((error.blame(), error.records()), (Blame::InvalidRecord, vec![index as i32]));
+        assert_eq!((error.blame(), error.records()), (BatchErrorKind::InvalidRecord, vec![index as i32]));
     }
 }
 
@@ -128,7 +140,7 @@ fn timestamps_outside_the_window_are_told_and_a_header_is_not_believed() {
     // It claims that all of them are of now.
     let batch = tampered(&builder.finish(), 35, &NOW.0.to_be_bytes());
     let error = judged_alike("timestamps", &batch, &tight).expect_err("two are outside");
-    assert_eq!((error.blame(), error.records()), (Blame::InvalidTimestamp, vec![1, 2]));
+    assert_eq!((error.blame(), error.records()), (BatchErrorKind::InvalidTimestamp, vec![1, 2]));
 }
 
 #[test]
@@ -171,7 +183,11 @@ fn a_record_longer_than_the_window_is_taken_apart_too() {
         let lie = tampered(&batch, at, bytes);
         for batch in [lie.clone()].into_iter().chain(PACKED.map(|codec| packed(codec, &lie))) {
             let error = validate(&batch, &limits()).expect_err(what);
-            assert_eq!((error.blame(), error.records()), (Blame::InvalidRecord, vec![0]), "{what}: {error}");
+            assert_eq!(
+                (error.blame(), error.records()),
+                (BatchErrorKind::InvalidRecord, vec![0]),
+                "{what}: {error}"
+            );
         }
     }
     let keys = Limits { keys_required: true, ..limits() };
@@ -180,7 +196,7 @@ fn a_record_longer_than_the_window_is_taken_apart_too() {
 
 #[test]
 fn every_codec_becomes_every_other_and_nothing_else_changes() {
-    let mut inspector = Inspector::default();
+    let mut inspector = BatchValidator::default();
     for plain in [sample(Codec::None), of_sizes(&[10, 2 * WINDOW_BYTES, 900, 70_000])] {
         for from in CODECS {
             let batch = if from == Codec::None { plain.clone() } else { packed(from, &plain) };
@@ -202,7 +218,7 @@ fn every_codec_becomes_every_other_and_nothing_else_changes() {
 #[test]
 fn recompression_obeys_levels_limits_and_the_brokers_time() {
     let batch = of_sizes(&[50_000; 4]);
-    let mut inspector = Inspector::default();
+    let mut inspector = BatchValidator::default();
     let limits = Limits { timestamp_type: TimestampType::LogAppendTime, ..limits() };
     let summary = inspector.validate(&batch, &limits).unwrap();
     // Kafka's 9 of lz4 is the fastest.
@@ -230,7 +246,7 @@ fn recompression_obeys_levels_limits_and_the_brokers_time() {
         let error = inspector.recompress(&packed, &summary, Compression::of(to), 100).expect_err("100 bytes");
         assert_eq!(
             (&error, error.blame()),
-            (&BatchError::RecompressedTooLarge { codec: to, max: 100 }, Blame::TooLarge)
+            (&BatchError::RecompressedTooLarge { codec: to, max: 100 }, BatchErrorKind::TooLarge)
         );
     }
     assert!(inspector.recompress(&packed, &summary, plain, max - 1).is_err());

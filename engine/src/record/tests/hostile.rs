@@ -2,7 +2,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::record::records::Seen;
+use crate::record::records::RecordSummary;
 
 /// Every door that takes foreign bytes.
 fn exercise(bytes: &[u8]) {
@@ -27,7 +27,7 @@ fn exercise(bytes: &[u8]) {
 fn see_alike(header: &BatchHeader, payload: &[u8]) {
     let mut checked = Records::of(header, payload);
     for record in Records::of(header, payload).take(header.record_count().max(0) as usize) {
-        let read = record.map(|record| Seen::of(&record)).map_err(|error| error.fault);
+        let read = record.map(|record| RecordSummary::of(&record)).map_err(|error| error.fault);
         assert_eq!(checked.take_seen(), read);
     }
 }

@@ -1,7 +1,7 @@
 use std::io::Write;
 
 use super::*;
-use crate::record::{BatchError, Blame, RecordFault};
+use crate::record::{BatchError, BatchErrorKind, RecordFault};
 
 fn refusal(batch: &[u8], limits: &Limits) -> BatchError {
     validate(batch, limits).expect_err("refused")
@@ -20,24 +20,24 @@ fn an_honest_batch_passes_with_every_codec() {
 #[test]
 fn each_lie_in_the_header_has_its_refusal() {
     let batch = sample(Codec::None);
-    let cases: &[(&str, usize, &[u8], Blame)] = &[
-        ("base offset", 7, &[1], Blame::InvalidRecord),
-        ("old magic", 16, &[1], Blame::InvalidRecord),
-        ("oldest magic", 16, &[0], Blame::InvalidRecord),
-        ("magic of the future", 16, &[3], Blame::Corrupt),
-        ("negative magic", 16, &[0xff], Blame::Corrupt),
-        ("codec 5", 22, &[5], Blame::UnsupportedCompression),
-        ("codec 7", 22, &[7], Blame::UnsupportedCompression),
-        ("control", 22, &[1 << 5], Blame::InvalidRecord),
-        ("delete horizon", 22, &[1 << 6], Blame::InvalidRecord),
-        ("transactional", 22, &[1 << 4], Blame::Transactional),
-        ("append time", 22, &[1 << 3], Blame::InvalidTimestamp),
-        ("last offset delta", 26, &[3], Blame::InvalidRecord),
-        ("no records", 57, &[0, 0, 0, 0], Blame::InvalidRecord),
-        ("negative count", 57, &[0x80, 0, 0, 0], Blame::InvalidRecord),
-        ("huge count", 23, &[0x7f, 0xff, 0xff, 0xfe], Blame::InvalidRecord),
-        ("sequence −1", 53, &[0xff; 4], Blame::InvalidRecord),
-        ("epoch −1", 51, &[0xff; 2], Blame::InvalidRecord),
+    let cases: &[(&str, usize, &[u8], BatchErrorKind)] = &[
+        ("base offset", 7, &[1], BatchErrorKind::InvalidRecord),
+        ("old magic", 16, &[1], BatchErrorKind::InvalidRecord),
+        ("oldest magic", 16, &[0], BatchErrorKind::InvalidRecord),
+        ("magic of the future", 16, &[3], BatchErrorKind::Corrupt),
+        ("negative magic", 16, &[0xff], BatchErrorKind::Corrupt),
+        ("codec 5", 22, &[5], BatchErrorKind::UnsupportedCompression),
+        ("codec 7", 22, &[7], BatchErrorKind::UnsupportedCompression),
+        ("control", 22, &[1 << 5], BatchErrorKind::InvalidRecord),
+        ("delete horizon", 22, &[1 << 6], BatchErrorKind::InvalidRecord),
+        ("transactional", 22, &[1 << 4], BatchErrorKind::Transactional),
+        ("append time", 22, &[1 << 3], BatchErrorKind::InvalidTimestamp),
+        ("last offset delta", 26, &[3], BatchErrorKind::InvalidRecord),
+        ("no records", 57, &[0, 0, 0, 0], BatchErrorKind::InvalidRecord),
+        ("negative count", 57, &[0x80, 0, 0, 0], BatchErrorKind::InvalidRecord),
+        ("huge count", 23, &[0x7f, 0xff, 0xff, 0xfe], BatchErrorKind::InvalidRecord),
+        ("sequence −1", 53, &[0xff; 4], BatchErrorKind::InvalidRecord),
+        ("epoch −1", 51, &[0xff; 2], BatchErrorKind::InvalidRecord),
     ];
     for (what, at, bytes, blame) in cases {
         let bad = tampered(&batch, *at, bytes);
@@ -66,7 +66,7 @@ fn an_lz4_frame_that_java_readers_refuse_is_corrupt() {
     ];
     for (what, at, bytes) in frames {
         let error = refusal(&tampered(&batch, HEADER_BYTES + at, bytes), &limits());
-        assert_eq!((&error, error.blame()), (&BatchError::Lz4Frame, Blame::Corrupt), "{what}");
+        assert_eq!((&error, error.blame()), (&BatchError::Lz4Frame, BatchErrorKind::Corrupt), "{what}");
     }
     for cut in HEADER_BYTES..HEADER_BYTES + 5 {
         assert_eq!(refusal(&resealed(batch[..cut].to_vec()), &limits()), BatchError::Lz4Frame);
@@ -85,16 +85,16 @@ fn an_lz4_frame_that_java_readers_refuse_is_corrupt() {
 fn size_and_shape_are_checked_before_anything_else() {
     let batch = sample(Codec::None);
     assert_eq!(refusal(&[], &limits()), BatchError::Empty);
-    assert_eq!(refusal(&[], &limits()).blame(), Blame::InvalidRecord);
+    assert_eq!(refusal(&[], &limits()).blame(), BatchErrorKind::InvalidRecord);
     for cut in 1..batch.len() {
-        assert_eq!(refusal(&batch[..cut], &limits()).blame(), Blame::Corrupt, "cut at {cut}");
+        assert_eq!(refusal(&batch[..cut], &limits()).blame(), BatchErrorKind::Corrupt, "cut at {cut}");
     }
     let two = [batch.clone(), batch.clone()].concat();
     assert_eq!(refusal(&two, &limits()), BatchError::Trailing { bytes: batch.len() });
     let short = tampered(&batch, 8, &10i32.to_be_bytes());
-    assert_eq!(refusal(&short, &limits()).blame(), Blame::Corrupt);
+    assert_eq!(refusal(&short, &limits()).blame(), BatchErrorKind::Corrupt);
     let negative = tampered(&batch, 8, &(-1i32).to_be_bytes());
-    assert_eq!(refusal(&negative, &limits()).blame(), Blame::Corrupt);
+    assert_eq!(refusal(&negative, &limits()).blame(), BatchErrorKind::Corrupt);
 
     let mut flipped = batch.clone();
     *flipped.last_mut().unwrap() ^= 1;
@@ -103,16 +103,16 @@ fn size_and_shape_are_checked_before_anything_else() {
     let max = batch.len() as u32;
     validate(&batch, &Limits { max_bytes: max, segment_bytes: max, ..limits() }).unwrap();
     let tight = Limits { max_bytes: max - 1, ..limits() };
-    assert_eq!(refusal(&flipped, &tight).blame(), Blame::TooLarge);
+    assert_eq!(refusal(&flipped, &tight).blame(), BatchErrorKind::TooLarge);
     let tight = Limits { segment_bytes: max - 1, ..limits() };
-    assert_eq!(refusal(&batch, &tight).blame(), Blame::LargerThanSegment);
+    assert_eq!(refusal(&batch, &tight).blame(), BatchErrorKind::LargerThanSegment);
 }
 
 #[test]
 fn zstd_needs_a_request_that_knows_it() {
     let batch = sample(Codec::Zstd);
     let old = Limits { produce_version: 6, ..limits() };
-    assert_eq!(refusal(&batch, &old).blame(), Blame::UnsupportedCompression);
+    assert_eq!(refusal(&batch, &old).blame(), BatchErrorKind::UnsupportedCompression);
     validate(&batch, &Limits { produce_version: 7, ..limits() }).unwrap();
     validate(&sample(Codec::Lz4), &old).unwrap();
 }
@@ -142,7 +142,7 @@ fn each_lie_in_a_record_is_told_with_its_index() {
         let bad = tampered(&batch, second + at, &[*byte]);
         let error = refusal(&bad, &limits());
         assert_eq!(error, BatchError::Record(RecordError { index: 1, fault: *fault }), "{what}");
-        assert_eq!((error.blame(), error.records()), (Blame::InvalidRecord, vec![1]));
+        assert_eq!((error.blame(), error.records()), (BatchErrorKind::InvalidRecord, vec![1]));
     }
     let trailing = resealed([batch.as_slice(), &[0]].concat());
     let leftover = RecordError { index: 2, fault: RecordFault::Leftover { bytes: 1 } };
@@ -163,7 +163,11 @@ fn records_without_a_key_are_told_one_by_one_where_keys_are_required() {
         validate(&batch, &limits()).unwrap();
         let compacted = Limits { keys_required: true, ..limits() };
         let error = refusal(&batch, &compacted);
-        assert_eq!((error.blame(), error.records()), (Blame::InvalidRecord, vec![1, 3]), "{codec:?}");
+        assert_eq!(
+            (error.blame(), error.records()),
+            (BatchErrorKind::InvalidRecord, vec![1, 3]),
+            "{codec:?}"
+        );
     }
 }
 
@@ -175,7 +179,7 @@ fn timestamps_outside_the_window_are_told_one_by_one() {
     }
     let batch = builder.finish();
     let error = refusal(&batch, &Limits { timestamp_before_max_ms: 10, ..limits() });
-    assert_eq!((error.blame(), error.records()), (Blame::InvalidTimestamp, vec![1, 3, 4]));
+    assert_eq!((error.blame(), error.records()), (BatchErrorKind::InvalidTimestamp, vec![1, 3, 4]));
     let open = Limits { timestamp_after_max_ms: u64::MAX, ..limits() };
     validate(&batch, &open).unwrap();
 }

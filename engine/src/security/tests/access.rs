@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use crate::metadata::{Acl, Operation, PatternType, ResourceType};
-use crate::security::{Authorizer, Hosts, Who};
+use crate::security::{Authorizer, ClientIdentity, Hosts};
 
 fn acl(name: &str, pattern: PatternType, principal: &str, operation: Operation, is_allowed: bool) -> Acl {
     Acl {
@@ -17,8 +17,8 @@ fn acl(name: &str, pattern: PatternType, principal: &str, operation: Operation, 
     }
 }
 
-fn who(name: &str) -> Who {
-    Who::user(name, [10, 0, 0, 7].into())
+fn who(name: &str) -> ClientIdentity {
+    ClientIdentity::user(name, [10, 0, 0, 7].into())
 }
 
 fn authorizer(acls: &[Acl]) -> Authorizer {
@@ -88,7 +88,7 @@ fn who_may_write_anywhere_may_have_a_producer_id() {
 }
 
 /// The same rules, read one after the other.
-fn plainly(acls: &[Acl], who: &Who, wanted: Operation, topic: &str, is_open: bool) -> bool {
+fn plainly(acls: &[Acl], who: &ClientIdentity, wanted: Operation, topic: &str, is_open: bool) -> bool {
     use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     let named = |acl: &&Acl| match acl.pattern {
         LITERAL => acl.name == topic || acl.name == "*",

@@ -2,7 +2,7 @@ use core::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use crate::base::Instant;
-use crate::metadata::{Amount, QuotaEntity, Quotas, Quoted};
+use crate::metadata::{QuotaEntity, QuotaEntityName, QuotaValue, Quotas};
 use crate::security::{Meters, Quota, check_amount};
 
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -11,14 +11,14 @@ fn at(ms: u64) -> Instant {
     Instant(1_000_000_000_000).after(Duration::from_millis(ms))
 }
 
-fn name(name: &str) -> Option<Quoted> {
-    Some(Quoted::Name(name.to_owned()))
+fn name(name: &str) -> Option<QuotaEntityName> {
+    Some(QuotaEntityName::Name(name.to_owned()))
 }
 
-fn quotas(set: &[(Option<Quoted>, Option<Quoted>, f64)]) -> Quotas {
-    let one = |(user, client_id, rate): &(Option<Quoted>, Option<Quoted>, f64)| {
+fn quotas(set: &[(Option<QuotaEntityName>, Option<QuotaEntityName>, f64)]) -> Quotas {
+    let one = |(user, client_id, rate): &(Option<QuotaEntityName>, Option<QuotaEntityName>, f64)| {
         let entity = QuotaEntity { user: user.clone(), client_id: client_id.clone(), ip: None };
-        (entity, [(Quota::Produce.name().to_owned(), Amount::new(*rate))].into())
+        (entity, [(Quota::Produce.name().to_owned(), QuotaValue::new(*rate))].into())
     };
     set.iter().map(one).collect()
 }
@@ -41,7 +41,7 @@ fn an_over_quota_client_is_throttled_until_it_is_within_quota() {
 
 #[test]
 fn all_of_its_connections_share_a_limit_and_the_most_exact_one_counts() {
-    let default = || Some(Quoted::Default);
+    let default = || Some(QuotaEntityName::Default);
     let quotas = quotas(&[
         (name("alice"), name("app"), 1.0),
         (name("alice"), None, 2.0),
@@ -82,8 +82,8 @@ fn limits_are_checked_when_they_are_set() {
 
 #[test]
 fn an_address_opens_so_many_connections_a_second() {
-    let entity = QuotaEntity { ip: Some(Quoted::Default), ..QuotaEntity::default() };
-    let amounts = [(Quota::Connections.name().to_owned(), Amount::new(2.0))];
+    let entity = QuotaEntity { ip: Some(QuotaEntityName::Default), ..QuotaEntity::default() };
+    let amounts = [(Quota::Connections.name().to_owned(), QuotaValue::new(2.0))];
     let (quotas, meters) = (Quotas::from([(entity, amounts.into())]), Meters::default());
     let open = |ms, ip: IpAddr| meters.connect(&quotas, Some(5), ip, at(ms)).map(|wait| wait.as_millis());
     assert_eq!([0; 6].map(|ms| open(ms, HERE)), [Some(0), Some(0), Some(500), Some(1000), None, None]);

@@ -2,12 +2,12 @@ use auth::sasl::{self, Mechanism, Secret};
 use auth::scram::{Credential, Hash};
 use auth::token::{Claims, TokenError};
 
-use crate::security::{Book, Done, Login, LoginError};
+use crate::security::{CompletedLogin, CredentialStore, Login, LoginError};
 
 /// alice's password is "secret", and "good" is a token of bob's.
 struct Friends;
 
-impl Book for Friends {
+impl CredentialStore for Friends {
     fn is_password(&self, user: &str, password: &str) -> bool {
         (user, password) == ("alice", "secret")
     }
@@ -38,7 +38,7 @@ fn password(user: &str, password: &str, is_token: bool) -> Secret {
 }
 
 /// Lets a client of ours speak until one of both has said all.
-fn log_in(login: &mut Login, mechanism: Mechanism, secret: &Secret) -> Result<Done, LoginError> {
+fn log_in(login: &mut Login, mechanism: Mechanism, secret: &Secret) -> Result<CompletedLogin, LoginError> {
     login.choose(mechanism, false)?;
     assert!(login.is_under_way());
     let (mut client, mut message) = sasl::Login::begin(mechanism, secret, "client".to_owned()).unwrap();

@@ -7,7 +7,7 @@ use crate::base::{LeaderEpoch, Now, Offset, PartitionKey, Site, Verification, bu
 use crate::io::{BLOCK, Disk, IO_BYTES_MAX, WRITER_SHARE};
 use crate::journal::{BatchPlacement, FRAME_BYTES_MAX};
 use crate::log::ProducerTable;
-use crate::log::producers::{ProducerError, Verdict};
+use crate::log::producers::{ProducerError, SequenceVerdict};
 use crate::partition::assignment::Role;
 use crate::partition::hosted::QuiesceState;
 use crate::record::{BatchHeader, EndMarker, HEADER_BYTES};
@@ -271,35 +271,36 @@ impl<D: Disk> Appender<D> {
             false => None,
         };
         let log_start = partition.offsets.log_start();
-        let (purpose, leader_epoch, verdict) =
-            match origin {
-                AppendOrigin::Local(..) if partition.role == Role::Follower => {
-                    return Err(AppendError::NotLeader);
-                }
-                AppendOrigin::Local(purpose, txn_check) => {
-                    let verdict = check_producer_state(&partition.producers, header, end, txn_check)
-                        .map_err(|error| match error {
+        let (purpose, leader_epoch, verdict) = match origin {
+            AppendOrigin::Local(..) if partition.role == Role::Follower => {
+                return Err(AppendError::NotLeader);
+            }
+            AppendOrigin::Local(purpose, txn_check) => {
+                let verdict =
+                    check_producer_state(&partition.producers, header, end, txn_check).map_err(|error| {
+                        match error {
                             // The original batch may not be replicated yet, so make the producer retry.
                             ProducerError::Old { end, .. } if end > partition.offsets.high_watermark() => {
                                 AppendError::Moved
                             }
                             error => AppendError::Producer(error),
-                        })?;
-                    (purpose, partition.leader_epoch, verdict)
-                }
-                AppendOrigin::Replication(_) if header.base_offset() != partition.log_end() => {
-                    return Err(AppendError::NonContiguous);
-                }
-                // A batch that may use reserved disk space on the leader may also use it on the follower.
-                AppendOrigin::Replication(purpose) => (purpose, header.leader_epoch(), Verdict::Append),
-            };
+                        }
+                    })?;
+                (purpose, partition.leader_epoch, verdict)
+            }
+            AppendOrigin::Replication(_) if header.base_offset() != partition.log_end() => {
+                return Err(AppendError::NonContiguous);
+            }
+            // A batch that may use reserved disk space on the leader may also use it on the follower.
+            AppendOrigin::Replication(purpose) => (purpose, header.leader_epoch(), SequenceVerdict::Append),
+        };
         match verdict {
-            Verdict::Append if too_many_transactions => {
+            SequenceVerdict::Append if too_many_transactions => {
                 let producer = header.producer_id();
                 return Err(AppendError::Producer(ProducerError::TooManyOpen { producer }));
             }
-            Verdict::Append => {}
-            Verdict::Duplicate { base_offset, last_offset, append_time } => {
+            SequenceVerdict::Append => {}
+            SequenceVerdict::Duplicate { base_offset, last_offset, append_time } => {
                 self.env.stats().duplicates += 1;
                 // The original may still be in flight, at the latest in the open frame.
                 let ticket = Ticket(if open_is_empty { sequence - 1 } else { sequence });
@@ -448,15 +449,15 @@ fn check_producer_state(
     header: &BatchHeader,
     end: Option<EndMarker>,
     txn_check: TxnCheck,
-) -> Result<Verdict, ProducerError> {
+) -> Result<SequenceVerdict, ProducerError> {
     if let (Some(end), TxnCheck::Marker(version)) = (end, txn_check) {
-        return producers.check_marker(header, end, version).map(|()| Verdict::Append);
+        return producers.check_marker(header, end, version).map(|()| SequenceVerdict::Append);
     }
     let verdict = producers.check(header)?;
     let producer = header.producer_id();
     match txn_check {
         TxnCheck::Verified(Verification::After { marker, coordinator_epoch })
-            if verdict == Verdict::Append
+            if verdict == SequenceVerdict::Append
                 && producers.has_ended_since(producer, marker, coordinator_epoch) =>
         {
             Err(ProducerError::Unverified { producer })

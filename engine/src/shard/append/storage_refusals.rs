@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 
 use crate::base::PartitionKey;
 use crate::log::ProducerTable;
-use crate::log::producers::Verdict;
+use crate::log::producers::SequenceVerdict;
 use crate::record::BatchHeader;
 
 /// The maximum number of refusals tracked per core. On overflow all are cleared; retries restore the relevant ones.
@@ -39,5 +39,5 @@ impl StorageRefusals {
 }
 
 fn is_next(producers: &ProducerTable, header: &BatchHeader) -> bool {
-    producers.check(header) == Ok(Verdict::Append)
+    producers.check(header) == Ok(SequenceVerdict::Append)
 }

@@ -7,7 +7,7 @@ use super::batch::{AppendError, Appended, TxnCheck};
 use super::state::Appender;
 use crate::base::{Now, Offset, PartitionKey, Verification};
 use crate::io::Disk;
-use crate::log::producers::{ProducerEntry, Verdict};
+use crate::log::producers::{ProducerEntry, SequenceVerdict};
 use crate::record::{BatchHeader, EndMarker};
 use crate::shard::space::admission::AppendPurpose;
 
@@ -51,7 +51,7 @@ impl<D: Disk> Appender<D> {
         let is_open = entry
             .is_some_and(|entry| entry.txn_first_offset.is_some() && entry.epoch == header.producer_epoch());
         // Duplicate and invalid batches are never appended, so they need no verification.
-        let is_new = producers.check(header) == Ok(Verdict::Append);
+        let is_new = producers.check(header) == Ok(SequenceVerdict::Append);
         let last_marker = entry.and_then(ProducerEntry::last_marker);
         (!is_open && is_new).then_some(marker_only_verification(last_marker))
     }

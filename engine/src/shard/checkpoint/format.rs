@@ -52,7 +52,7 @@ use crate::base::{CoreId, LeaderEpoch, Offset, PartitionKey, TopicId};
 use crate::io::{BLOCK, FileName};
 use crate::journal::HighWatermarkEntry;
 use crate::log::index::AbortedIndexes;
-use crate::log::{Damages, IndexTail, LeaderEpochs, ProducerTable, Segments};
+use crate::log::{CorruptRanges, IndexTail, LeaderEpochs, ProducerTable, Segments};
 use crate::partition::stored::PartitionState;
 
 /// The maximum size of a checkpoint. Recovery reads no more than this, so a larger one must never be written.
@@ -155,9 +155,9 @@ impl PartitionState {
         }
         let (producers, used) = ProducerTable::decode(&bytes[at..]).ok()?;
         at += used;
-        let mut damages = Damages::new();
+        let mut damages = CorruptRanges::new();
         if flags & CORRUPT_RANGES != 0 {
-            let (read, used) = Damages::decode(&bytes[at..]).ok()?;
+            let (read, used) = CorruptRanges::decode(&bytes[at..]).ok()?;
             damages = read;
             at += used;
         }

@@ -10,8 +10,8 @@ use crate::base::{Instant, Now, Offset, PartitionKey, WallMs};
 use crate::config::CleanerSettings;
 use crate::io::Disk;
 use crate::log::Segments;
-use crate::log::cleaner::{CleanLimits, Cleanable, Facts, Throttle, cleanable, is_due};
-use crate::log::scan::{Damaged, Step, Walk};
+use crate::log::cleaner::{CleanLimits, Cleanable, CompactionInputs, Throttle, cleanable, is_due};
+use crate::log::scan::{CorruptBatch, HeaderScanner, Step};
 use crate::partition::hosted::{Partition, QuiesceState};
 use crate::record::HEADER_BYTES;
 use crate::shard::fetched::FetchError;
@@ -120,7 +120,7 @@ impl<D: Disk> Cleaner<D> {
         &self,
         key: PartitionKey,
         base: Offset,
-        corruption: Damaged,
+        corruption: CorruptBatch,
     ) -> Result<(), FetchError> {
         let source = self.segment_reader.open_source(key, base).await?;
         self.verifier.quarantine_up_to(&source, (0, base), corruption.position).await?;
@@ -197,7 +197,7 @@ impl<D: Disk> Cleaner<D> {
                     let read = self.reader.read_at_stable_revision(key, async || {
                         let source = self.segment_reader.open_source(key, base).await?;
                         let slices = self.segment_reader.read_range(&source, 0, HEADER_BYTES).await?;
-                        match Walk::new(&slices, 0, source.end, source.base).next()? {
+                        match HeaderScanner::new(&slices, 0, source.end, source.base).next()? {
                             Step::Batch(found) => Ok(found.header.max_timestamp()),
                             Step::More { .. } | Step::End => Ok(-1),
                         }
@@ -256,8 +256,8 @@ impl<D: Disk> Partition<D> {
         end(&self.head) > end(&self.written)
     }
 
-    fn cleaner_input<'a>(&self, segments: &'a Segments) -> Facts<'a> {
-        Facts {
+    fn cleaner_input<'a>(&self, segments: &'a Segments) -> CompactionInputs<'a> {
+        CompactionInputs {
             segments,
             log_start: self.offsets.log_start(),
             cleaned: self.cleaned,

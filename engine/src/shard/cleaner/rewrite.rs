@@ -7,9 +7,9 @@ use crate::base::{Offset, PartitionKey, WallMs};
 use crate::config::BATCH_BYTES_MAX;
 use crate::io::{BLOCK, Disk, DiskResult, FileName, IO_BYTES_MAX, Open};
 use crate::log::index::{Entry, FileTail};
-use crate::log::intact::{self, Expectation};
+use crate::log::integrity::{self, Expectation};
 use crate::log::names::SegmentFile;
-use crate::log::scan::Damaged;
+use crate::log::scan::CorruptBatch;
 use crate::log::segments::Segment;
 use crate::log::{IndexTail, LeaderEpochs};
 use crate::record::{BatchHeader, MAGIC, crc_matches};
@@ -74,12 +74,12 @@ impl CleanerReadWindow {
     ///
     /// # Errors
     /// The file is shorter than the segment's recorded size.
-    pub(crate) fn fill(&mut self, requested: (u64, usize), mut read: Vec<u8>) -> Result<(), Damaged> {
+    pub(crate) fn fill(&mut self, requested: (u64, usize), mut read: Vec<u8>) -> Result<(), CorruptBatch> {
         let (at, len) = requested;
         let wanted = len.min((self.end - at) as usize);
         let bytes_read = read.len().saturating_sub(HEADROOM);
         if bytes_read < wanted {
-            return Err(Damaged { position: at + bytes_read as u64 });
+            return Err(CorruptBatch { position: at + bytes_read as u64 });
         }
         read.truncate(HEADROOM + wanted);
         let left = self.bytes.len() - self.start;
@@ -106,10 +106,10 @@ impl CleanerReadWindow {
     ///
     /// # Errors
     /// The data at the current position is not a valid batch.
-    pub(crate) fn next(&mut self) -> Result<Option<&[u8]>, Damaged> {
+    pub(crate) fn next(&mut self) -> Result<Option<&[u8]>, CorruptBatch> {
         let rest = &self.bytes[self.start..];
         let last = self.read_to == self.end;
-        let corrupt = Damaged { position: self.read_to - rest.len() as u64 };
+        let corrupt = CorruptBatch { position: self.read_to - rest.len() as u64 };
         let Some(header) = BatchHeader::peek(rest) else {
             return if last && !rest.is_empty() { Err(corrupt) } else { Ok(None) };
         };
@@ -120,7 +120,7 @@ impl CleanerReadWindow {
         let is_valid = header.magic() == MAGIC
             && header.last_offset_delta() >= 0
             && header.next_offset() > header.base_offset()
-            && intact::header_flaw(header, expected).is_none();
+            && integrity::header_flaw(header, expected).is_none();
         if !is_valid {
             return Err(corrupt);
         }

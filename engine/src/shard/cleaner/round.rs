@@ -8,10 +8,11 @@ use super::swap::{CHECKPOINTS, remove_cleaned};
 use crate::base::{Bug, Offset, PartitionKey, Site, WallMs, buggify, planted};
 use crate::io::{Disk, DiskError, FileName, Open};
 use crate::log::cleaner::{
-    Aborted, Cleanable, Fill, Group, OffsetMap, Round, Survivors, Swap, Tally, Throttle, groups,
+    Aborted, Cleanable, OffsetMap, OffsetMapBuilder, RecordFilter, Round, RoundStats, SegmentGroup, Swap,
+    Throttle, groups,
 };
 use crate::log::names::SegmentFile;
-use crate::log::scan::Damaged;
+use crate::log::scan::CorruptBatch;
 use crate::partition::assignment::Role;
 use crate::partition::hosted::QuiesceState;
 use crate::shard::fetched::FetchError;
@@ -27,7 +28,7 @@ pub(crate) enum CleanError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error("segment {base}: {damaged}")]
-    Corrupt { base: Offset, damaged: Damaged },
+    Corrupt { base: Offset, damaged: CorruptBatch },
     #[error("the compacted segment {base} would exceed the maximum segment size")]
     TooLarge { base: Offset },
     #[error("the offset map extends to offset {noted}, beyond the end of the cleanable range at {end}")]
@@ -95,7 +96,7 @@ impl<D: Disk> Cleaner<D> {
             (round, groups, settings)
         };
         let aborted = if planted(Bug::KeepAborted) { Vec::new() } else { aborted };
-        let mut survivors = Survivors::new(&round, aborted);
+        let mut survivors = RecordFilter::new(&round, aborted);
         for group in &groups {
             let swap = Swap { key: target.key, base: group.base, end: group.end, segment: None };
             self.store_swap(&swap).await?;
@@ -201,7 +202,7 @@ impl<D: Disk> Cleaner<D> {
         let settings = self.settings.get();
         let seed = target.key.topic.0.as_u64_pair().1 ^ self.clock.now().mono.0;
         let map = OffsetMap::new(from, end, settings.dedupe_bytes, settings.load_ppm, seed);
-        let mut fill = Fill::new(map, from, aborted);
+        let mut fill = OffsetMapBuilder::new(map, from, aborted);
         let mut yielder = CleanerYield::default();
         let mut window = CleanerReadWindow::default();
         for segment in self.segments_to_clean(target, from, end) {
@@ -239,12 +240,12 @@ impl<D: Disk> Cleaner<D> {
     async fn rewrite_segment_group(
         &self,
         target: &CompactionTarget,
-        group: &Group,
-        survivors: &mut Survivors<'_>,
+        group: &SegmentGroup,
+        survivors: &mut RecordFilter<'_>,
         interval: u32,
         throttle: &mut Throttle,
     ) -> Result<Option<crate::log::Segment>, CleanError> {
-        let before: Tally = survivors.tally();
+        let before: RoundStats = survivors.tally();
         let mut cleaned = CleanedSegment::create(&self.env.disk, target.key, group.base, interval).await?;
         let mut last_append = WallMs(i64::MIN);
         let mut yielder = CleanerYield { paused_at: survivors.worked() };

@@ -18,7 +18,7 @@ use rustc_hash::FxHashMap;
 use super::state::Cleaner;
 use crate::base::{Bug, CoreId, Offset, PartitionKey, planted};
 use crate::io::{Disk, DiskFault, DiskResult, FileName};
-use crate::log::Damages;
+use crate::log::CorruptRanges;
 use crate::log::cleaner::{SWAP_BYTES_MAX, Swap};
 use crate::log::names::{DELETED_SUFFIX, SegmentFile};
 use crate::partition::assignment::HostedPartition;
@@ -177,7 +177,7 @@ async fn quarantine_if_swapping<D: Disk>(
 
 /// Drops the quarantined ranges of the replaced segments. Every batch was valid when it was rewritten, so corruption
 /// found since then affects only the old files.
-fn clear_corrupt_ranges(ranges: &mut Damages, swap: &Swap) {
+fn clear_corrupt_ranges(ranges: &mut CorruptRanges, swap: &Swap) {
     let starts: Vec<Offset> = ranges.as_slice().iter().map(|range| range.first).collect();
     for first in starts.into_iter().filter(|first| swap.base <= *first && *first < swap.end) {
         ranges.remove(first);

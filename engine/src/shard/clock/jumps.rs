@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::state::ShardClock;
 use crate::base::{
-    Bug, ClockGuard, ClockNews, ClockReport, CoreId, KnownTime, Now, Present, RememberedTime, WallMs,
+    Bug, ClockEvent, ClockGuard, ClockReport, CoreId, KnownTime, Now, PersistedTime, TimeEstimate, WallMs,
     is_unset, planted,
 };
 use crate::io::{Disk, DiskResult, FileName};
@@ -40,7 +40,7 @@ impl<D: Disk> ShardClock<D> {
 
     /// Returns the current time for assigning and validating the timestamps of records and offset commits.
     #[must_use]
-    pub fn present(&self, now: Now) -> Present {
+    pub fn present(&self, now: Now) -> TimeEstimate {
         self.known.get().present(now)
     }
 
@@ -108,17 +108,17 @@ impl<D: Disk> ShardClock<D> {
             None => {}
             // Log once per broker.
             Some(_) if core != 0 => {}
-            Some(ClockNews::Held { ahead_ms }) => tracing::error!(
+            Some(ClockEvent::Held { ahead_ms }) => tracing::error!(
                 ahead_ms,
                 wall_ms = now.wall.0,
                 believed_ms = guard.believed(now).0,
                 "the wall clock jumped ahead; time-based retention ignores the jump until you run \
                  `ringlog clock accept` or the clock has been stable for a day"
             ),
-            Some(ClockNews::Back) => {
+            Some(ClockEvent::Back) => {
                 tracing::warn!("the wall clock returned to the expected time after a jump")
             }
-            Some(ClockNews::Steady) => {
+            Some(ClockEvent::Steady) => {
                 tracing::warn!(
                     wall_ms = now.wall.0,
                     "the wall clock has been stable for a day since it jumped; time-based retention uses it again"
@@ -188,11 +188,11 @@ impl<D: Disk> ShardClock<D> {
     }
 }
 
-fn encode(time: RememberedTime) -> String {
+fn encode(time: PersistedTime) -> String {
     format!("version: 0\nbelieved: {}\nheld: {}\n", time.believed.0, u8::from(time.held))
 }
 
-fn decode(text: &str) -> Option<RememberedTime> {
+fn decode(text: &str) -> Option<PersistedTime> {
     let mut lines = text.lines();
     let mut value = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(": ");
     if value("version")? != "0" {
@@ -205,7 +205,7 @@ fn decode(text: &str) -> Option<RememberedTime> {
         _ => return None,
     };
     // The final newline shows that the file is complete.
-    text.ends_with('\n').then_some(RememberedTime { believed, held })
+    text.ends_with('\n').then_some(PersistedTime { believed, held })
 }
 
 #[cfg(test)]
@@ -215,7 +215,7 @@ mod tests {
     #[test]
     fn clock_file_round_trips_and_rejects_invalid_contents() {
         for time in [(1_763_870_400_000, false), (-1, true)] {
-            let time = RememberedTime { believed: WallMs(time.0), held: time.1 };
+            let time = PersistedTime { believed: WallMs(time.0), held: time.1 };
             let text = encode(time);
             assert_eq!(decode(&text), Some(time));
             assert!((0..text.len()).all(|n| decode(&text[..n]).is_none()));

@@ -21,7 +21,7 @@ use crate::base::PartitionKey;
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
 use crate::journal::{BatchPlacement, BlockSplit, Extent, ExtentView, FRAME_BYTES_MAX};
 use crate::log::names::SegmentFile;
-use crate::log::segments::Place;
+use crate::log::segments::BatchLocation;
 use crate::partition::hosted::Partition;
 use crate::partition::next_write::SegmentFailure;
 use crate::partition::segment_file::SegmentHandle;
@@ -48,7 +48,7 @@ impl<D: Disk> Partition<D> {
     /// large enough, this also asks the segment writer to prepare segments for extents.
     pub(crate) fn should_write_extent(
         &mut self,
-        place: Place,
+        place: BatchLocation,
         bytes: usize,
         settings: &ShardSettings,
     ) -> bool {

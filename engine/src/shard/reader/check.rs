@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use super::state::LogReader;
 use crate::base::{Offset, Site, buggify};
 use crate::io::{Disk, Slice};
-use crate::log::intact::{self, Checked, Expectation, Stop};
+use crate::log::integrity::{self, Expectation, IntegrityStop, VerifiedPrefix};
 use crate::record::HEADER_BYTES;
 use crate::shard::fetched::FetchError;
 use crate::shard::segment_reader::source::SegmentSource;
@@ -26,24 +26,24 @@ impl<D: Disk> LogReader<D> {
         source: &SegmentSource<D>,
         (start, next): (u64, Offset),
         bytes: usize,
-    ) -> Result<Checked, FetchError> {
+    ) -> Result<VerifiedPrefix, FetchError> {
         let mut step = if buggify(Site::ReadLittle) { HEADER_BYTES } else { STEP_BYTES };
-        let mut checked = Checked { bytes: 0, next, stop: Stop::End };
+        let mut checked = VerifiedPrefix { bytes: 0, next, stop: IntegrityStop::End };
         loop {
             self.env.disk.give_way().await;
             let partition = self.table.hosted(source.key)?;
             let (next, gaps, epochs) = (checked.next, partition.gaps, &partition.epochs);
             let expectation = Expectation { next, below: source.end_offset, gaps, epochs };
             let (at, left) = (start + checked.bytes as u64, bytes - checked.bytes);
-            let more = intact::check(
+            let more = integrity::check(
                 &skip_bytes(slices, checked.bytes),
                 at,
                 source.end,
                 step.min(left),
                 expectation,
             );
-            checked = Checked { bytes: checked.bytes + more.bytes, ..more };
-            if step >= left || more.stop != Stop::End {
+            checked = VerifiedPrefix { bytes: checked.bytes + more.bytes, ..more };
+            if step >= left || more.stop != IntegrityStop::End {
                 return Ok(checked);
             }
             if more.bytes == 0 {

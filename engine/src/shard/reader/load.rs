@@ -21,7 +21,7 @@ use std::time::Duration;
 use super::state::LogReader;
 use crate::base::{Offset, PartitionKey};
 use crate::io::Disk;
-use crate::log::DamagedRange;
+use crate::log::CorruptRange;
 use crate::record::BatchHeader;
 use crate::shard::fetched::FetchError;
 
@@ -68,7 +68,7 @@ impl LogLoader {
     pub(crate) async fn next_replicated<D: Disk>(
         &mut self,
         reader: &LogReader<D>,
-        expects_repair: impl Fn(&DamagedRange) -> bool,
+        expects_repair: impl Fn(&CorruptRange) -> bool,
     ) -> Result<Option<Vec<u8>>, FetchError> {
         loop {
             let bounds = reader.table.bounds(self.key)?;
@@ -115,7 +115,7 @@ impl LogLoader {
         }
     }
 
-    fn skip_range<D: Disk>(&mut self, reader: &LogReader<D>, range: DamagedRange) {
+    fn skip_range<D: Disk>(&mut self, reader: &LogReader<D>, range: CorruptRange) {
         tracing::error!(
             topic = %reader.env.topic_name(self.key),
             partition = %self.key,

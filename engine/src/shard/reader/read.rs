@@ -8,8 +8,8 @@ use super::state::LogReader;
 use crate::base::{Offset, PartitionKey, Site, buggify};
 use crate::io::{Disk, DiskError, DiskFault, DiskOp, FileName, READERS_SHARE, Slice};
 use crate::log::index::AbortedTxn;
-use crate::log::intact;
-use crate::log::scan::{self, Budget, Damaged, Due, Located, Walk};
+use crate::log::integrity;
+use crate::log::scan::{self, Budget, CorruptBatch, ExpectedBatch, HeaderScanner, Located};
 use crate::partition::cursors::ReadCursor;
 use crate::partition::hosted::{Partition, SwapState};
 use crate::record::HEADER_BYTES;
@@ -311,11 +311,12 @@ impl<D: Disk> LogReader<D> {
             None if no_hint => earliest,
             None if hints == SeekHints::VerifiedIndex => {
                 let (position, first) = self.verifier.find_valid_start(&source, from).await?;
-                if position > earliest.0 { (position, Due::From(first)) } else { earliest }
+                if position > earliest.0 { (position, ExpectedBatch::From(first)) } else { earliest }
             }
             None => {
                 let entry = self.segment_reader.search_offset_index(&source, from).await?;
-                let indexed = entry.map(|e| (u64::from(e.position), Due::To(e.offset(source.base))));
+                let indexed =
+                    entry.map(|e| (u64::from(e.position), ExpectedBatch::To(e.offset(source.base))));
                 // A valid entry points inside the readable part of the segment.
                 indexed
                     .filter(|(position, _)| (earliest.0 + 1..source.end).contains(position))
@@ -351,7 +352,7 @@ impl<D: Disk> LogReader<D> {
             }
             let ReadRange { slices, read_error } =
                 self.segment_reader.read_prefix(&source, start, want).await?;
-            let walk = Walk::new(&slices, start, source.end, source.base);
+            let walk = HeaderScanner::new(&slices, start, source.end, source.base);
             let mut run = scan::whole_batches(walk, budget)?;
             if run.bytes == 0
                 && let Some(more) = run.wants
@@ -367,7 +368,7 @@ impl<D: Disk> LogReader<D> {
             }
             // A batch that starts below the end offset also ends below it, so one that claims otherwise is corrupt.
             if run.bytes == 0 && run.wants.is_none() && budget.at_least_one && start < source.end {
-                return Err(Damaged { position: start }.into());
+                return Err(CorruptBatch { position: start }.into());
             }
             if run.bytes > 0 {
                 let checked = self.verify_read_batches(&slices, &source, (start, first), run.bytes).await?;
@@ -376,7 +377,7 @@ impl<D: Disk> LogReader<D> {
                     continue;
                 }
                 if checked.bytes == 0 {
-                    return Err(Damaged { position: start }.into());
+                    return Err(CorruptBatch { position: start }.into());
                 }
                 (run.bytes, run.next_offset) = (checked.bytes, Some(checked.next));
             }
@@ -407,7 +408,7 @@ impl<D: Disk> LogReader<D> {
     async fn locate_batch(
         &self,
         source: &SegmentSource<D>,
-        (mut position, mut expected): (u64, Due),
+        (mut position, mut expected): (u64, ExpectedBatch),
         target: Offset,
     ) -> Result<(u64, Offset), FetchError> {
         let gaps = self.table.hosted(source.key)?.gaps;
@@ -415,10 +416,10 @@ impl<D: Disk> LogReader<D> {
         loop {
             let ReadRange { slices, read_error } =
                 self.segment_reader.read_prefix(source, position, want).await?;
-            let walk = Walk::new(&slices, position, source.end, source.base);
+            let walk = HeaderScanner::new(&slices, position, source.end, source.base);
             match (scan::locate(walk, expected, gaps, target)?, read_error) {
                 (Located::At(found), _) => {
-                    intact::check_way_in(&slices, position, found.position)?;
+                    integrity::check_way_in(&slices, position, found.position)?;
                     return Ok((found.position, found.header.base_offset()));
                 }
                 (Located::Above, _) => return Ok((source.end, source.end_offset)),

@@ -7,7 +7,7 @@ use super::state::LogReader;
 use crate::base::{Offset, PartitionKey};
 use crate::io::Disk;
 use crate::log::index::TimestampOffset;
-use crate::log::scan::Found;
+use crate::log::scan::ScannedBatch;
 use crate::log::times;
 use crate::partition::tail::TailBatch;
 use crate::record::{BatchHeader, TimestampType};
@@ -257,7 +257,7 @@ impl<D: Disk> LogReader<D> {
         let mut best = None::<TimedOffset>;
         for _ in 0..CORRUPTIONS_PER_READ_MAX {
             // The candidates are the batch that straddles `from`, and the first later batch with the largest timestamp.
-            let mut candidates: [Option<(HeaderWalk, Found)>; 2] = [None, None];
+            let mut candidates: [Option<(HeaderWalk, ScannedBatch)>; 2] = [None, None];
             let mut walk = self.verifier.start_header_walk(source, from).await?;
             while let Some(found) = self
                 .verifier

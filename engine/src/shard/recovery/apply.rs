@@ -5,7 +5,7 @@ use super::state::Recovery;
 use crate::base::{Bug, CoreId, Now, Offset, planted};
 use crate::io::{Disk, DiskResult};
 use crate::journal::{BatchPlacement, EntryKind, HighWatermarkEntry, JournalEntry, LogEnd};
-use crate::log::segments::{Applied, Place};
+use crate::log::segments::{Applied, BatchLocation};
 use crate::partition::hosted::Partition;
 use crate::partition::tail::{TailBatch, TailBatchLayout};
 use crate::record::{EndMarker, HEADER_BYTES};
@@ -130,7 +130,8 @@ impl<D: Disk> Recovery<D> {
         }
         let Some(header) = entry.header() else { return };
         let Some(bytes) = header.total_bytes() else { return };
-        let at = u32::try_from(place.position).map(|position| Place { segment: place.segment, position });
+        let at =
+            u32::try_from(place.position).map(|position| BatchLocation { segment: place.segment, position });
         let interval = partition.settings.index_interval_bytes;
         let applied = at.ok().map(|at| partition.head.apply(header, at, now, interval));
         match applied {

@@ -10,8 +10,8 @@ use super::state::Scrubber;
 use crate::base::{Offset, PartitionKey};
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskResult, FileName, IO_BYTES_MAX, Open};
 use crate::log::names::SegmentFile;
-use crate::log::repair::{self, Misfit, Patch};
-use crate::log::{Cause, DamagedRange};
+use crate::log::repair::{self, Patch, RepairMismatch};
+use crate::log::{CorruptRange, CorruptionCause};
 use crate::partition::next_write::SegmentFailure;
 use crate::record::BatchHeader;
 use crate::shard::fetched::FetchError;
@@ -29,7 +29,7 @@ pub enum RepairError {
     NotCorrupt(Offset),
     /// The supplied batches do not match the corrupt range.
     #[error(transparent)]
-    Mismatch(#[from] Misfit),
+    Mismatch(#[from] RepairMismatch),
     /// This range of a compacted log can only be replaced in one piece.
     #[error("the batches fill only part of the range, and may have been compacted differently")]
     Partial,
@@ -41,13 +41,13 @@ pub enum RepairError {
     Disk(#[from] DiskError),
     /// The batches were written, but failed verification when read back.
     #[error("the repaired data failed verification: {}", .0.name())]
-    VerificationFailed(Cause),
+    VerificationFailed(CorruptionCause),
 }
 
 impl<D: Disk> Scrubber<D> {
     /// The corrupt ranges of each partition that has any. Ranges below the log start only matter where they block
     /// compaction.
-    pub(crate) fn ranges_to_repair(&self) -> BTreeMap<PartitionKey, Vec<DamagedRange>> {
+    pub(crate) fn ranges_to_repair(&self) -> BTreeMap<PartitionKey, Vec<CorruptRange>> {
         let mut ranges: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for partition in self.table.borrow().unhealthy_partitions() {
             for range in partition.corrupt_ranges.as_slice() {
@@ -60,7 +60,7 @@ impl<D: Disk> Scrubber<D> {
     }
 
     /// The corrupt ranges of one partition that readers can reach.
-    pub(crate) fn corrupt_ranges(&self, key: PartitionKey) -> Vec<DamagedRange> {
+    pub(crate) fn corrupt_ranges(&self, key: PartitionKey) -> Vec<CorruptRange> {
         let Ok(partition) = self.table.hosted(key) else { return Vec::new() };
         partition
             .corrupt_ranges
@@ -76,8 +76,8 @@ impl<D: Disk> Scrubber<D> {
     ///
     /// # Errors
     /// See [`RepairError`].
-    pub async fn repair(&self, key: PartitionKey, piece: &[u8]) -> Result<Option<DamagedRange>, RepairError> {
-        let first = BatchHeader::peek(piece).ok_or(Misfit::Short)?.base_offset();
+    pub async fn repair(&self, key: PartitionKey, piece: &[u8]) -> Result<Option<CorruptRange>, RepairError> {
+        let first = BatchHeader::peek(piece).ok_or(RepairMismatch::Short)?.base_offset();
         let slot = {
             let known = self.table.borrow().slot(key).is_some();
             if !known {
@@ -96,7 +96,7 @@ impl<D: Disk> Scrubber<D> {
         key: PartitionKey,
         first: Offset,
         piece: &[u8],
-    ) -> Result<Option<DamagedRange>, RepairError> {
+    ) -> Result<Option<CorruptRange>, RepairError> {
         let (range, patch) = {
             let table = self.table.borrow();
             let partition = table.by_key(key).ok_or(RepairError::UnknownPartition)?;
@@ -112,7 +112,7 @@ impl<D: Disk> Scrubber<D> {
             }
             (range, patch)
         };
-        if range.cause == Cause::Missing {
+        if range.cause == CorruptionCause::Missing {
             self.recreate_segment_file(key, range.segment).await?;
         }
         let source = self.segment_reader.open_source(key, range.segment).await.map_err(to_repair_error)?;
@@ -228,7 +228,7 @@ impl<D: Disk> Scrubber<D> {
     }
 
     /// Removes the repaired part of a range from quarantine.
-    fn mark_range_repaired(&self, slot: u32, range: &DamagedRange, patch: &Patch) {
+    fn mark_range_repaired(&self, slot: u32, range: &CorruptRange, patch: &Patch) {
         let mut table = self.table.borrow_mut();
         let Some(partition) = table.partition(slot) else { return };
         let key = partition.key;

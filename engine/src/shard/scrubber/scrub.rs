@@ -9,8 +9,8 @@ use std::cell::Cell;
 use super::state::{ScrubLimits, Scrubber};
 use crate::base::{Offset, WallMs};
 use crate::io::{Disk, DiskResult, FileName};
-use crate::log::DamagedRange;
-use crate::log::scrub::{Pace, SCRUB_FILE_BYTES_MAX, Scrub, ScrubPlace};
+use crate::log::CorruptRange;
+use crate::log::scrub::{SCRUB_FILE_BYTES_MAX, Scrub, ScrubPosition, ScrubThrottle};
 use crate::shard::fetched::FetchError;
 use crate::shard::segment_reader::source::SegmentSource;
 use crate::shard::verifier::quarantine::{RangeVerification, VERIFY_BYTES};
@@ -78,7 +78,7 @@ impl<D: Disk> Scrubber<D> {
 
     /// Scrubs until the shard closes.
     pub(in crate::shard) async fn run_scrub(&self) {
-        let mut throttle = Pace::default();
+        let mut throttle = ScrubThrottle::default();
         loop {
             let wait = self.env.signals.ticked.wait();
             if self.health.is_closing() {
@@ -131,7 +131,7 @@ impl<D: Disk> Scrubber<D> {
     }
 
     /// Runs one scrub step from `at`. Returns the bytes to charge against the rate limit.
-    async fn scrub_step(&self, at: ScrubPlace) -> u64 {
+    async fn scrub_step(&self, at: ScrubPosition) -> u64 {
         let Some(at) = self.scrub_target(at) else {
             {
                 let mut scrub = self.progress.borrow_mut();
@@ -158,7 +158,7 @@ impl<D: Disk> Scrubber<D> {
         let checked = {
             let mut scrub = self.progress.borrow_mut();
             scrub.checked += bytes;
-            scrub.at = Some(ScrubPlace { position, next, ..at });
+            scrub.at = Some(ScrubPosition { position, next, ..at });
             scrub.checked
         };
         if checked >= self.saved.get() + SAVE_BYTES {
@@ -174,9 +174,9 @@ impl<D: Disk> Scrubber<D> {
     }
 
     /// Returns the first position at or after `at` that has data to verify, or `None` at the end of the pass.
-    fn scrub_target(&self, at: ScrubPlace) -> Option<ScrubPlace> {
+    fn scrub_target(&self, at: ScrubPosition) -> Option<ScrubPosition> {
         let table = self.table.borrow();
-        let first_in = |key, from: ScrubPlace| {
+        let first_in = |key, from: ScrubPosition| {
             let partition = table.by_key(key)?;
             let same = |base, bytes| key == from.key && base == from.segment && from.position < bytes;
             partition.written.iter().filter(|s| s.bytes > 0).find_map(|s| {
@@ -186,7 +186,7 @@ impl<D: Disk> Scrubber<D> {
                 let later = key != from.key
                     || s.base > from.segment
                     || (s.base == from.segment && from.position == 0);
-                later.then_some(ScrubPlace { key, segment: s.base, position: 0, next: s.base })
+                later.then_some(ScrubPosition { key, segment: s.base, position: 0, next: s.base })
             })
         };
         if let Some(here) = first_in(at.key, at) {
@@ -195,14 +195,14 @@ impl<D: Disk> Scrubber<D> {
         // This visits every partition, but `STEP_COST_MIN` bounds how often.
         let later = table.iter().filter(|p| p.key > at.key && p.written.bytes() > 0);
         let next = later.map(|p| p.key).min()?;
-        first_in(next, ScrubPlace::start_of(next))
+        first_in(next, ScrubPosition::start_of(next))
     }
 
     /// Verifies one piece of a segment, and returns the file position and offset reached. `reread_bytes` receives the
     /// number of bytes read again to confirm corruption.
     async fn scrub_segment(
         &self,
-        at: ScrubPlace,
+        at: ScrubPosition,
         reread_bytes: &Cell<u64>,
     ) -> Result<(u64, Offset), FetchError> {
         let revision = self.table.hosted(at.key)?.revision;
@@ -264,7 +264,7 @@ impl<D: Disk> Scrubber<D> {
     async fn recheck_quarantined_range(
         &self,
         mut source: SegmentSource<D>,
-        range: DamagedRange,
+        range: CorruptRange,
     ) -> Result<(), FetchError> {
         let end = u64::from(range.end_position);
         source.end_at(end);

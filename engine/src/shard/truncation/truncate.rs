@@ -20,7 +20,7 @@ use crate::base::{Bug, LeaderEpoch, Now, Offset, PartitionKey, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskResult, FileName};
 use crate::log::index::{AbortedTxn, Entry, FileTail, NO_TIMESTAMP};
 use crate::log::names::SegmentFile;
-use crate::log::{DamagedRange, IndexTail, ProducerTable};
+use crate::log::{CorruptRange, IndexTail, ProducerTable};
 use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
 use crate::shard::cleaner::swap::CHECKPOINTS;
@@ -59,7 +59,7 @@ pub enum TruncateError {
     /// The transactions open at the truncation point cannot be determined until this quarantined range is readable
     /// again or has been repaired.
     #[error("truncation must read offsets {} to {}, which are quarantined: {}", .0.first, .0.end.plus(-1), .0.cause.name())]
-    Quarantined(DamagedRange),
+    Quarantined(CorruptRange),
     /// The partition cannot be written, or the shard is shutting down. If the truncation had already begun, its outcome
     /// is known only after a restart.
     #[error("the partition is offline")]

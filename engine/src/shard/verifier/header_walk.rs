@@ -8,9 +8,9 @@ use super::quarantine::CORRUPTIONS_PER_READ_MAX;
 use super::state::SegmentVerifier;
 use crate::base::Offset;
 use crate::io::{Disk, DiskError};
-use crate::log::intact::{self, Expectation};
-use crate::log::scan::{Damaged, Found, Step, Walk};
-use crate::log::{Cause, DamagedRange};
+use crate::log::integrity::{self, Expectation};
+use crate::log::scan::{CorruptBatch, HeaderScanner, ScannedBatch, Step};
+use crate::log::{CorruptRange, CorruptionCause};
 use crate::record::BatchHeader;
 use crate::shard::fetched::FetchError;
 use crate::shard::segment_reader::range::ReadRange;
@@ -29,7 +29,7 @@ pub(crate) struct HeaderWalk {
     /// How often the walk has found corruption that was not yet quarantined.
     corruptions_found: usize,
     /// The first corrupt range that the walk skipped.
-    first_skipped: Option<DamagedRange>,
+    first_skipped: Option<CorruptRange>,
 }
 
 impl HeaderWalk {
@@ -37,20 +37,20 @@ impl HeaderWalk {
         HeaderWalk { valid_start: start, at: start, corruptions_found: 0, first_skipped: None }
     }
 
-    fn resume_after(&mut self, range: DamagedRange) {
+    fn resume_after(&mut self, range: CorruptRange) {
         let start = (u64::from(range.end_position), range.end);
         // One step may skip several ranges.
-        self.first_skipped.get_or_insert(DamagedRange { first: range.first.min(self.at.1), ..range });
+        self.first_skipped.get_or_insert(CorruptRange { first: range.first.min(self.at.1), ..range });
         (self.valid_start, self.at) = (start, start);
     }
 
     /// Returns the first corrupt range that the walk skipped, if it begins below `end`.
-    pub(crate) fn skipped_below(&self, end: Offset) -> Option<DamagedRange> {
+    pub(crate) fn skipped_below(&self, end: Offset) -> Option<CorruptRange> {
         self.first_skipped.filter(|range| range.first < end)
     }
 
     /// Advances past the batch that was found last.
-    pub(crate) fn advance_past(&mut self, found: &Found) {
+    pub(crate) fn advance_past(&mut self, found: &ScannedBatch) {
         self.at = (found.position + found.bytes as u64, found.header.next_offset());
     }
 }
@@ -76,8 +76,8 @@ impl<D: Disk> SegmentVerifier<D> {
         &self,
         source: &SegmentSource<D>,
         walk: &mut HeaderWalk,
-        mut wanted: impl FnMut(&Found) -> bool,
-    ) -> Result<Option<Found>, FetchError> {
+        mut wanted: impl FnMut(&ScannedBatch) -> bool,
+    ) -> Result<Option<ScannedBatch>, FetchError> {
         let mut want = WALK_BYTES;
         while walk.at.0 < source.end {
             let position = walk.at.0;
@@ -91,7 +91,7 @@ impl<D: Disk> SegmentVerifier<D> {
             let len = want.min((end - position) as usize);
             let ReadRange { slices, read_error } =
                 self.segment_reader.read_prefix(source, position, len).await?;
-            let mut headers = Walk::new(&slices, position, end, source.base);
+            let mut headers = HeaderScanner::new(&slices, position, end, source.base);
             let is_corrupt = loop {
                 match headers.next() {
                     Ok(Step::Batch(found))
@@ -126,7 +126,7 @@ impl<D: Disk> SegmentVerifier<D> {
         &self,
         source: &SegmentSource<D>,
         walk: &mut HeaderWalk,
-        found: &Found,
+        found: &ScannedBatch,
     ) -> Result<Option<Vec<u8>>, FetchError> {
         let ReadRange { slices, read_error } =
             self.segment_reader.read_prefix(source, found.position, found.bytes).await?;
@@ -135,7 +135,8 @@ impl<D: Disk> SegmentVerifier<D> {
             let partition = self.table.hosted(source.key)?;
             let expectation =
                 Expectation { next, below: source.end_offset, gaps: false, epochs: &partition.epochs };
-            intact::check(&slices, found.position, source.end, found.bytes, expectation).bytes == found.bytes
+            integrity::check(&slices, found.position, source.end, found.bytes, expectation).bytes
+                == found.bytes
         };
         if is_valid {
             return Ok(Some(
@@ -157,7 +158,7 @@ impl<D: Disk> SegmentVerifier<D> {
     ) -> Result<(), FetchError> {
         walk.corruptions_found += 1;
         let range = match walk.corruptions_found > CORRUPTIONS_PER_READ_MAX {
-            true => Err(Damaged { position: walk.at.0 }.into()),
+            true => Err(CorruptBatch { position: walk.at.0 }.into()),
             false => self.quarantine_up_to(source, walk.valid_start, walk.at.0).await,
         };
         let range = match (range, read_error) {
@@ -175,10 +176,10 @@ impl<D: Disk> SegmentVerifier<D> {
         source: &SegmentSource<D>,
         header: &BatchHeader,
         next: Offset,
-    ) -> Result<Option<Cause>, FetchError> {
+    ) -> Result<Option<CorruptionCause>, FetchError> {
         let partition = self.table.hosted(source.key)?;
         let expectation =
             Expectation { next, below: source.end_offset, gaps: partition.gaps, epochs: &partition.epochs };
-        Ok(intact::header_flaw(header, expectation))
+        Ok(integrity::header_flaw(header, expectation))
     }
 }

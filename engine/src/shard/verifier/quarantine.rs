@@ -7,9 +7,9 @@
 use super::state::SegmentVerifier;
 use crate::base::{Offset, PartitionKey};
 use crate::io::{Disk, DiskError, DiskFault};
-use crate::log::intact::{self, Checked, Expectation, Stop};
-use crate::log::scan::Due;
-use crate::log::{Cause, DamagedRange};
+use crate::log::integrity::{self, Expectation, IntegrityStop, VerifiedPrefix};
+use crate::log::scan::ExpectedBatch;
+use crate::log::{CorruptRange, CorruptionCause};
 use crate::partition::hosted::SwapState;
 use crate::shard::fetched::FetchError;
 use crate::shard::segment_reader::range::ReadRange;
@@ -27,7 +27,7 @@ const INDEX_ATTEMPTS_MAX: usize = 8;
 /// How long an unreadable range stays quarantined before it is retried.
 const UNREADABLE_RETRY_MS: i64 = 10_000;
 
-fn is_due_for_retry(range: &DamagedRange, now_ms: i64) -> bool {
+fn is_due_for_retry(range: &CorruptRange, now_ms: i64) -> bool {
     !range.cause.is_lasting() && now_ms - range.found_at.0 >= UNREADABLE_RETRY_MS
 }
 
@@ -35,7 +35,7 @@ fn is_due_for_retry(range: &DamagedRange, now_ms: i64) -> bool {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KnownCorruption {
     /// A corrupt range of a segment, whose records are quarantined.
-    Range(PartitionKey, DamagedRange),
+    Range(PartitionKey, CorruptRange),
     /// Journal corruption ended the partition's log at this offset. Later records remain in the journal file that was
     /// set aside, and the partition rejects appends.
     Journal(PartitionKey, Offset),
@@ -44,9 +44,9 @@ pub enum KnownCorruption {
 /// The readable span around an offset, bounded by the nearest quarantined ranges.
 pub(crate) struct ReadableSpan {
     /// The last quarantined range below the offset.
-    before: Option<DamagedRange>,
+    before: Option<CorruptRange>,
     /// The first quarantined range above the offset.
-    after: Option<DamagedRange>,
+    after: Option<CorruptRange>,
 }
 
 impl ReadableSpan {
@@ -56,9 +56,11 @@ impl ReadableSpan {
     }
 
     /// Returns the earliest file position at which a scan of `segment` may start, and the offset expected there.
-    pub(crate) fn scan_start(&self, segment: Offset) -> (u64, Due) {
+    pub(crate) fn scan_start(&self, segment: Offset) -> (u64, ExpectedBatch) {
         let previous = self.before.filter(|r| r.segment == segment);
-        previous.map_or((0, Due::From(segment)), |r| (u64::from(r.end_position), Due::From(r.end)))
+        previous.map_or((0, ExpectedBatch::From(segment)), |r| {
+            (u64::from(r.end_position), ExpectedBatch::From(r.end))
+        })
     }
 
     /// Limits `source` to the bytes before the next quarantined range.
@@ -90,7 +92,7 @@ pub(crate) enum RangeVerification {
         /// The offset expected at that position.
         next: Offset,
         /// The check that failed.
-        cause: Cause,
+        cause: CorruptionCause,
     },
 }
 
@@ -138,7 +140,7 @@ impl<D: Disk> SegmentVerifier<D> {
         let now = self.clock.now().wall.0;
         let mut table = self.table.borrow_mut();
         let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) else { return };
-        let is_due = |range: &&DamagedRange| range.segment == segment && is_due_for_retry(range, now);
+        let is_due = |range: &&CorruptRange| range.segment == segment && is_due_for_retry(range, now);
         while let Some(first) =
             partition.corrupt_ranges.as_slice().iter().find(is_due).map(|range| range.first)
         {
@@ -189,19 +191,19 @@ impl<D: Disk> SegmentVerifier<D> {
         source: &SegmentSource<D>,
         valid_start: (u64, Offset),
         position: u64,
-    ) -> Result<DamagedRange, FetchError> {
+    ) -> Result<CorruptRange, FetchError> {
         let (mut at, mut next) = valid_start;
         loop {
             let result = self.verify_range(source, at, next, |reached, _| reached > position).await?;
             let RangeVerification::Corrupt { position: corrupt_at, next: expected, cause } = result else {
-                return Err(crate::log::scan::Damaged { position }.into());
+                return Err(crate::log::scan::CorruptBatch { position }.into());
             };
             let range = match self.quarantined_range_at(source, corrupt_at) {
                 Some(range) => range,
                 None => {
                     let range = self.find_corrupt_range(source, corrupt_at, expected, cause).await?;
                     if !self.quarantine_range(source.key, source.revision, range) {
-                        return Err(crate::log::scan::Damaged { position: corrupt_at }.into());
+                        return Err(crate::log::scan::CorruptBatch { position: corrupt_at }.into());
                     }
                     range
                 }
@@ -217,7 +219,7 @@ impl<D: Disk> SegmentVerifier<D> {
         &self,
         source: &SegmentSource<D>,
         position: u64,
-    ) -> Option<DamagedRange> {
+    ) -> Option<CorruptRange> {
         let table = self.table.borrow();
         table.by_key(source.key)?.corrupt_ranges.at(source.base, position).copied()
     }
@@ -259,8 +261,8 @@ impl<D: Disk> SegmentVerifier<D> {
         error: DiskError,
     ) -> Result<bool, FetchError> {
         let cause = match error.fault {
-            DiskFault::NotFound => Cause::Missing,
-            DiskFault::Io => Cause::Unreadable,
+            DiskFault::NotFound => CorruptionCause::Missing,
+            DiskFault::Io => CorruptionCause::Unreadable,
             _ => return Err(error.into()),
         };
         let range = {
@@ -268,7 +270,7 @@ impl<D: Disk> SegmentVerifier<D> {
             let Some(segment) = partition.written.find(base).filter(|s| s.base == base) else {
                 return Ok(false);
             };
-            DamagedRange {
+            CorruptRange {
                 segment: base,
                 position: 0,
                 end_position: segment.bytes,
@@ -290,7 +292,7 @@ impl<D: Disk> SegmentVerifier<D> {
         &self,
         key: PartitionKey,
         revision: u64,
-        range: DamagedRange,
+        range: CorruptRange,
     ) -> bool {
         let mut table = self.table.borrow_mut();
         let Some(slot) = table.slot(key) else { return false };
@@ -364,19 +366,26 @@ impl<D: Disk> SegmentVerifier<D> {
             position += checked.bytes as u64;
             next = checked.next;
             match (checked.stop, read_error) {
-                (Stop::Flaw(cause), _) => return Ok(RangeVerification::Corrupt { position, next, cause }),
-                (Stop::More(_), Some(error)) => {
-                    // An error without an errno means that the file is too short.
-                    let cause = if error.errno == 0 { Cause::Missing } else { Cause::Unreadable };
+                (IntegrityStop::Flaw(cause), _) => {
                     return Ok(RangeVerification::Corrupt { position, next, cause });
                 }
-                (Stop::More(bytes), None) if checked.bytes == 0 => {
+                (IntegrityStop::More(_), Some(error)) => {
+                    // An error without an errno means that the file is too short.
+                    let cause =
+                        if error.errno == 0 { CorruptionCause::Missing } else { CorruptionCause::Unreadable };
+                    return Ok(RangeVerification::Corrupt { position, next, cause });
+                }
+                (IntegrityStop::More(bytes), None) if checked.bytes == 0 => {
                     if bytes <= want {
-                        return Ok(RangeVerification::Corrupt { position, next, cause: Cause::Missing });
+                        return Ok(RangeVerification::Corrupt {
+                            position,
+                            next,
+                            cause: CorruptionCause::Missing,
+                        });
                     }
                     want = bytes;
                 }
-                (Stop::More(_) | Stop::End, _) => want = VERIFY_BYTES,
+                (IntegrityStop::More(_) | IntegrityStop::End, _) => want = VERIFY_BYTES,
             }
         }
         Ok(RangeVerification::Valid { position, next })
@@ -388,10 +397,10 @@ impl<D: Disk> SegmentVerifier<D> {
         slices: &[S],
         position: u64,
         next: Offset,
-    ) -> Result<Checked, FetchError> {
+    ) -> Result<VerifiedPrefix, FetchError> {
         let partition = self.table.hosted(source.key)?;
         let expectation =
             Expectation { next, below: source.end_offset, gaps: partition.gaps, epochs: &partition.epochs };
-        Ok(intact::check(slices, position, source.end, usize::MAX, expectation))
+        Ok(integrity::check(slices, position, source.end, usize::MAX, expectation))
     }
 }

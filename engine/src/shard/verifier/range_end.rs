@@ -12,10 +12,10 @@ use super::state::SegmentVerifier;
 use crate::base::Offset;
 use crate::io::{BLOCK, Disk, IO_BYTES_MAX};
 use crate::log::index::{Entry, OffsetEntry};
-use crate::log::intact::{self, Expectation};
+use crate::log::integrity::{self, Expectation};
 use crate::log::names::SegmentFile;
-use crate::log::scan::{Step, Walk};
-use crate::log::{Cause, DamagedRange};
+use crate::log::scan::{HeaderScanner, Step};
+use crate::log::{CorruptRange, CorruptionCause};
 use crate::record::HEADER_BYTES;
 use crate::shard::fetched::FetchError;
 use crate::shard::segment_reader::source::SegmentSource;
@@ -44,22 +44,22 @@ impl<D: Disk> SegmentVerifier<D> {
         source: &SegmentSource<D>,
         position: u64,
         first: Offset,
-        cause: Cause,
-    ) -> Result<DamagedRange, FetchError> {
+        cause: CorruptionCause,
+    ) -> Result<CorruptRange, FetchError> {
         // Batches appended since the source was opened are after this end, and are valid.
         let segment_end = (source.end, source.end_offset);
         let (known, cause) = match self.find_next_valid_batch(source, position, first).await? {
             NextValidBatch::At(at, offset) => (Some((at, offset)), cause),
             NextValidBatch::NotFound => (Some(segment_end), cause),
             // Mark the rest of the segment as unreadable, so that it is checked again later.
-            NextValidBatch::Unknown => (None, Cause::Unreadable),
+            NextValidBatch::Unknown => (None, CorruptionCause::Unreadable),
         };
         let range_end = match known {
             Some(end) => self.narrow_corrupt_range(source, (position, first), end).await?.unwrap_or(end),
             None => segment_end,
         };
         let (end_position, end) = range_end;
-        Ok(DamagedRange {
+        Ok(CorruptRange {
             segment: source.base,
             position: position as u32,
             end_position: end_position as u32,
@@ -122,7 +122,7 @@ impl<D: Disk> SegmentVerifier<D> {
         let Some(slices) = self.segment_reader.try_read_blocks(source, position, HEADER_BYTES).await? else {
             return Ok(None);
         };
-        let found = match Walk::new(&slices, position, end.0, first).next() {
+        let found = match HeaderScanner::new(&slices, position, end.0, first).next() {
             Ok(Step::Batch(found)) if found.header.base_offset() == first => found,
             _ => return Ok(None),
         };
@@ -137,7 +137,7 @@ impl<D: Disk> SegmentVerifier<D> {
         let partition = self.table.hosted(source.key)?;
         let expectation =
             Expectation { next, below: source.end_offset, gaps: false, epochs: &partition.epochs };
-        let checked = intact::check(&slices, at, end.0, between, expectation);
+        let checked = integrity::check(&slices, at, end.0, between, expectation);
         Ok((checked.bytes == between && checked.next == end.1).then_some((at, next)))
     }
 
@@ -156,7 +156,7 @@ impl<D: Disk> SegmentVerifier<D> {
         let Some(slices) = self.segment_reader.try_read_blocks(source, position, HEADER_BYTES).await? else {
             return Ok(None);
         };
-        let found = match Walk::new(&slices, position, source.end, offset_min).next() {
+        let found = match HeaderScanner::new(&slices, position, source.end, offset_min).next() {
             Ok(Step::Batch(found)) if found.header.last_offset() == entry.offset(source.base) => found,
             _ => return Ok(None),
         };
@@ -167,7 +167,7 @@ impl<D: Disk> SegmentVerifier<D> {
         let base = found.header.base_offset();
         let expectation =
             Expectation { next: base, below: source.end_offset, gaps: false, epochs: &partition.epochs };
-        let checked = intact::check(&slices, position, source.end, found.bytes, expectation);
+        let checked = integrity::check(&slices, position, source.end, found.bytes, expectation);
         Ok((checked.bytes == found.bytes).then_some(base))
     }
 

@@ -13,7 +13,7 @@
 use super::state::SegmentWriter;
 use crate::base::Offset;
 use crate::io::{Disk, DiskError, DiskOp, DiskResult, IO_BYTES_MAX};
-use crate::log::Cause;
+use crate::log::CorruptionCause;
 use crate::log::names::SegmentFile;
 use crate::shard::fetched::FetchError;
 use crate::shard::segment_reader::source::SegmentSource;
@@ -97,7 +97,7 @@ impl<D: Disk> SegmentWriter<D> {
                         .map_err(|_| failed())?;
                     let below = u64::from(range.end_position) <= flushed;
                     // The end of the corrupt range is not known yet.
-                    if !below && range.cause == Cause::Unreadable {
+                    if !below && range.cause == CorruptionCause::Unreadable {
                         return Err(failed());
                     }
                     below.then_some(range)
@@ -108,7 +108,7 @@ impl<D: Disk> SegmentWriter<D> {
                 (position, next) = (u64::from(range.end_position), range.end);
                 continue;
             }
-            if cause == Cause::Unreadable {
+            if cause == CorruptionCause::Unreadable {
                 return Err(failed());
             }
             let mut state = self.state.borrow_mut();

@@ -13,7 +13,7 @@ use super::state::SegmentWriter;
 use crate::base::{Bug, Offset, Site, buggify, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Slice};
 use crate::log::names::SegmentFile;
-use crate::log::segments::Place;
+use crate::log::segments::BatchLocation;
 use crate::partition::next_write::{GatheredWrite, SegmentFailure, SegmentWriteStep};
 use crate::partition::segment_file::{FileKey, SegmentHandle};
 use crate::shard::space::admission::SpaceLevel;
@@ -331,7 +331,7 @@ impl<D: Disk> SegmentWriter<D> {
             let next = partition.tail.unwritten().next().expect("a batch follows every roll").segment;
             // Roll the segment list and the writer together, since a checkpoint may run before the next write.
             partition.written.roll(self.clock.now());
-            assert!(partition.written.end_place() == Place { segment: next, position: 0 });
+            assert!(partition.written.end_place() == BatchLocation { segment: next, position: 0 });
             partition.roll_segment(next);
             self.env.stats().segments_rolled += 1;
             next

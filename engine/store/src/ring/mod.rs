@@ -19,8 +19,8 @@
 //! - An operation's resources live until the kernel completes it, even if the caller has dropped its future.
 //! - When a time slice ends, the ring is polled before any more tasks run.
 
-mod borrowed;
-mod guest;
+mod fallback;
+mod glommio_bridge;
 mod kind;
 mod ops;
 mod tasks;
@@ -35,17 +35,17 @@ use std::time::{Duration, Instant};
 use rustix::event::{EventfdFlags, eventfd};
 use slab::Slab;
 
-pub(crate) use guest::{blocking, host, is_linked, unattended};
+pub(crate) use glommio_bridge::{blocking, host, is_linked, unattended};
 pub use kind::RingKind;
 pub use ops::Readiness;
-pub(crate) use ops::{UnderWay, in_flight};
+pub(crate) use ops::{InFlightGuard, in_flight};
 pub use tasks::spawn;
 pub(crate) use tasks::{take_step, turn_is_over, visit};
 pub(crate) use timers::Sleep;
 
 use ops::Op;
 use timers::Timers;
-use uring::{Done, Uring, WhoFor};
+use uring::{CompletionTarget, RingCompletion, Uring};
 
 /// How long tasks run between polls of the ring. It is short because a durable commit needs several polls in
 /// sequence: to submit and complete its write, and then its flush.
@@ -74,7 +74,7 @@ pub(crate) struct Ring {
     ops: RefCell<Slab<Op>>,
     timers: Timers,
     /// What the kernel has done, on its way to who waits for it.
-    done: RefCell<Vec<Done>>,
+    done: RefCell<Vec<RingCompletion>>,
     /// How long an idle core looks before it sleeps.
     spin: Duration,
     /// Where glommio is to hear of wakes from other threads, until it does.
@@ -91,7 +91,7 @@ impl Ring {
         };
         let (told, heard) = match uring {
             Some(_) => (eventfd(0, EventfdFlags::CLOEXEC)?, None),
-            None => borrowed::wakes().map(|(told, heard)| (told, Some(heard)))?,
+            None => fallback::wakes().map(|(told, heard)| (told, Some(heard)))?,
         };
         let ring = Rc::new(Ring {
             uring: uring.map(RefCell::new),
@@ -153,8 +153,8 @@ impl Ring {
         loop {
             tasks::run(std::mem::replace(&mut turn, TURN));
             let now = Instant::now();
-            let guests_turn = guest::is_at_work().then(|| entered + GUEST_WAITS_MAX);
-            if guest::is_called() || guests_turn.is_some_and(|at| at <= now) {
+            let guests_turn = glommio_bridge::is_at_work().then(|| entered + GUEST_WAITS_MAX);
+            if glommio_bridge::is_called() || guests_turn.is_some_and(|at| at <= now) {
                 // What the tasks have asked for is on its way meanwhile.
                 return self.look(None);
             }
@@ -181,15 +181,15 @@ impl Ring {
     fn look(&self, wait: Option<Duration>) {
         let mut done = self.done.take();
         self.uring().enter(wait, &mut done);
-        for Done { who, result } in done.drain(..) {
+        for RingCompletion { who, result } in done.drain(..) {
             match who {
-                WhoFor::Nobody => {}
-                WhoFor::Guest => guest::call(),
-                WhoFor::Tasks => {
+                CompletionTarget::Nobody => {}
+                CompletionTarget::Guest => glommio_bridge::call(),
+                CompletionTarget::Tasks => {
                     tasks::take_woken();
                     self.hear_wakes();
                 }
-                WhoFor::Op(slot) => ops::complete(&self.ops, slot, result),
+                CompletionTarget::Op(slot) => ops::complete(&self.ops, slot, result),
             }
         }
         self.done.replace(done);

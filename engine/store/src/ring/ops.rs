@@ -12,7 +12,7 @@ use io_uring::types::Fd;
 use io_uring::{opcode, squeue};
 use slab::Slab;
 
-use super::uring::WhoFor;
+use super::uring::CompletionTarget;
 use super::{Ring, TURN, tasks};
 
 /// One operation, until its outcome is taken.
@@ -36,16 +36,16 @@ pub(crate) fn in_flight() -> usize {
 
 /// Counts one of them for as long as it lives.
 #[derive(Debug)]
-pub(crate) struct UnderWay(());
+pub(crate) struct InFlightGuard(());
 
-impl UnderWay {
-    pub(crate) fn begin() -> UnderWay {
+impl InFlightGuard {
+    pub(crate) fn begin() -> InFlightGuard {
         IN_FLIGHT.set(IN_FLIGHT.get() + 1);
-        UnderWay(())
+        InFlightGuard(())
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         IN_FLIGHT.set(IN_FLIGHT.get() - 1);
     }
@@ -75,20 +75,20 @@ impl Ring {
     ///
     /// # Safety
     /// What the entry points to is `held`, and stays where it is when that moves.
-    pub(crate) unsafe fn run<H: 'static>(self: &Rc<Self>, entry: squeue::Entry, held: H) -> Running<H> {
+    pub(crate) unsafe fn run<H: 'static>(self: &Rc<Self>, entry: squeue::Entry, held: H) -> InFlightOp<H> {
         let slot = self.ops.borrow_mut().insert(Op::default());
         // SAFETY: what is held is kept until the operation has ended, by `Running` or in its slot.
-        unsafe { self.uring().ask(entry, WhoFor::Op(slot)) };
+        unsafe { self.uring().ask(entry, CompletionTarget::Op(slot)) };
         // It leaves with the next look.
         tasks::cut_turn(TURN);
-        Running { ring: self.clone(), slot, held: Some(held) }
+        InFlightOp { ring: self.clone(), slot, held: Some(held) }
     }
 
     /// Closes a file: giving back what it had may take the disk a while.
     pub(crate) fn close(&self, file: OwnedFd) {
         let close = opcode::Close::new(Fd(file.into_raw_fd())).build().flags(squeue::Flags::ASYNC);
         // SAFETY: it points to nothing; the descriptor has no other owner.
-        unsafe { self.uring().ask(close, WhoFor::Nobody) };
+        unsafe { self.uring().ask(close, CompletionTarget::Nobody) };
     }
 
     /// The outcome of an operation; its slot is free then.
@@ -124,14 +124,14 @@ impl Ring {
 
 /// An operation under way: its value or minus an errno, and what it has used. Given up, it goes on unattended.
 #[derive(Debug)]
-pub(crate) struct Running<H: 'static> {
+pub(crate) struct InFlightOp<H: 'static> {
     ring: Rc<Ring>,
     slot: usize,
     /// `None` once it has ended.
     held: Option<H>,
 }
 
-impl<H: Unpin + 'static> Future for Running<H> {
+impl<H: Unpin + 'static> Future for InFlightOp<H> {
     type Output = (i32, H);
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<(i32, H)> {
@@ -141,7 +141,7 @@ impl<H: Unpin + 'static> Future for Running<H> {
     }
 }
 
-impl<H: 'static> Drop for Running<H> {
+impl<H: 'static> Drop for InFlightOp<H> {
     fn drop(&mut self) {
         if let Some(held) = self.held.take() {
             self.ring.leave(self.slot, Box::new(held));
@@ -193,7 +193,7 @@ impl Readiness {
             let slot = self.ring.ops.borrow_mut().insert(Op::default());
             let poll = opcode::PollAdd::new(Fd(socket.as_raw_fd()), self.events).build();
             // SAFETY: it points to nothing.
-            unsafe { self.ring.uring().ask(poll, WhoFor::Op(slot)) };
+            unsafe { self.ring.uring().ask(poll, CompletionTarget::Op(slot)) };
             self.asked.set(Some(slot));
             slot
         });
@@ -209,7 +209,7 @@ impl Drop for Readiness {
             // The kernel keeps a socket open for as long as it watches it.
             let cancel = opcode::AsyncCancel::new(slot as u64).build();
             // SAFETY: it points to nothing.
-            unsafe { self.ring.uring().ask(cancel, WhoFor::Nobody) };
+            unsafe { self.ring.uring().ask(cancel, CompletionTarget::Nobody) };
         }
     }
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use async_task::{Runnable, Task};
 
-use super::guest;
+use super::glommio_bridge;
 
 /// Where other threads leave the tasks of a core that they have woken.
 struct Wakes {
@@ -45,8 +45,8 @@ impl Wakes {
             WAKES.try_with(|here| here.borrow().as_ref().is_some_and(|here| Arc::ptr_eq(here, self)));
         if is_here == Ok(true) {
             READY.with_borrow_mut(|ready| ready.push_back(task));
-            if self.is_borrowed && !guest::is_called() {
-                guest::call();
+            if self.is_borrowed && !glommio_bridge::is_called() {
+                glommio_bridge::call();
             }
             return;
         }

@@ -16,7 +16,7 @@ const COMPLETIONS: u32 = 8 * ENTRIES;
 
 /// Who waits for an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum WhoFor {
+pub(super) enum CompletionTarget {
     /// Its outcome is nobody's business.
     Nobody,
     /// glommio has something to do.
@@ -31,30 +31,30 @@ const NOBODY: u64 = u64::MAX;
 const GUEST: u64 = u64::MAX - 1;
 const TASKS: u64 = u64::MAX - 2;
 
-impl WhoFor {
+impl CompletionTarget {
     fn to_bits(self) -> u64 {
         match self {
-            WhoFor::Nobody => NOBODY,
-            WhoFor::Guest => GUEST,
-            WhoFor::Tasks => TASKS,
-            WhoFor::Op(slot) => slot as u64,
+            CompletionTarget::Nobody => NOBODY,
+            CompletionTarget::Guest => GUEST,
+            CompletionTarget::Tasks => TASKS,
+            CompletionTarget::Op(slot) => slot as u64,
         }
     }
 
-    fn from_bits(bits: u64) -> WhoFor {
+    fn from_bits(bits: u64) -> CompletionTarget {
         match bits {
-            NOBODY => WhoFor::Nobody,
-            GUEST => WhoFor::Guest,
-            TASKS => WhoFor::Tasks,
-            slot => WhoFor::Op(slot as usize),
+            NOBODY => CompletionTarget::Nobody,
+            GUEST => CompletionTarget::Guest,
+            TASKS => CompletionTarget::Tasks,
+            slot => CompletionTarget::Op(slot as usize),
         }
     }
 }
 
 /// An operation that has ended.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Done {
-    pub(super) who: WhoFor,
+pub(super) struct RingCompletion {
+    pub(super) who: CompletionTarget,
     /// Its value, or minus an errno.
     pub(super) result: i32,
 }
@@ -103,7 +103,7 @@ impl Uring {
     ///
     /// # Safety
     /// What the entry points to is there until the operation has ended.
-    pub(super) unsafe fn ask(&mut self, entry: squeue::Entry, who: WhoFor) {
+    pub(super) unsafe fn ask(&mut self, entry: squeue::Entry, who: CompletionTarget) {
         self.queue.push_back(entry.user_data(who.to_bits()));
         self.fill();
     }
@@ -113,7 +113,7 @@ impl Uring {
         if !std::mem::replace(&mut self.watches_guest, true) {
             let poll = opcode::PollAdd::new(Fd(ring), libc::POLLIN as u32).build();
             // SAFETY: it points to nothing.
-            unsafe { self.ask(poll, WhoFor::Guest) };
+            unsafe { self.ask(poll, CompletionTarget::Guest) };
         }
     }
 
@@ -122,7 +122,7 @@ impl Uring {
         let count = (&raw mut *self.wakes).cast();
         let read = opcode::Read::new(Fd(event.as_raw_fd()), count, size_of::<u64>() as u32).build();
         // SAFETY: the count lives as long as the ring does.
-        unsafe { self.ask(read, WhoFor::Tasks) };
+        unsafe { self.ask(read, CompletionTarget::Tasks) };
     }
 
     /// Moves what waits into the ring, as far as it has room.
@@ -138,7 +138,7 @@ impl Uring {
     }
 
     /// Gives the kernel what was asked for and takes what it has done; with a limit it waits for the first of that.
-    pub(super) fn enter(&mut self, wait: Option<Duration>, done: &mut Vec<Done>) {
+    pub(super) fn enter(&mut self, wait: Option<Duration>, done: &mut Vec<RingCompletion>) {
         loop {
             self.fill();
             let result = match wait {
@@ -155,9 +155,9 @@ impl Uring {
                 }
             }
             for entry in self.ring.completion() {
-                let who = WhoFor::from_bits(entry.user_data());
-                self.watches_guest &= who != WhoFor::Guest;
-                done.push(Done { who, result: entry.result() });
+                let who = CompletionTarget::from_bits(entry.user_data());
+                self.watches_guest &= who != CompletionTarget::Guest;
+                done.push(RingCompletion { who, result: entry.result() });
             }
             if self.queue.is_empty() {
                 return;
@@ -183,7 +183,7 @@ impl Uring {
         // It ends with the first operation, or after that time.
         let timeout = opcode::Timeout::new(&raw const *self.limit).count(1).build();
         // SAFETY: the kernel reads the time with this very call.
-        unsafe { self.ask(timeout, WhoFor::Nobody) };
+        unsafe { self.ask(timeout, CompletionTarget::Nobody) };
         self.ring.submit_and_wait(1)
     }
 }

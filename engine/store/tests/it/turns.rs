@@ -130,7 +130,7 @@ fn a_core_that_has_nothing_but_wakes_from_other_threads_misses_none() {
             let ask = async |n| {
                 for _ in 0..2000 {
                     disk.space().await.unwrap();
-                    assert_eq!(store::aside::run(move || n).await, n);
+                    assert_eq!(store::offload::run(move || n).await, n);
                 }
             };
             join_all((0..4).map(ask)).await;

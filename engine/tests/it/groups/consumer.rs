@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use engine::base::PartitionKey;
 use engine::config::{Assignor, GroupSettings};
-use engine::group::{Answer, Ask, ConsumerHeartbeatAsk, GroupError, MemberRef};
+use engine::group::{ConsumerHeartbeatRequest, GroupError, GroupRequest, GroupResponse, MemberRef};
 
 use crate::groups::crew::*;
 use crate::groups::world::*;
@@ -13,7 +13,7 @@ use crate::groups::world::*;
 const CONSUMER_SESSION: Duration = Duration::from_secs(45);
 
 /// Makes a request wrong.
-type Spoil = fn(&mut ConsumerHeartbeatAsk);
+type Spoil = fn(&mut ConsumerHeartbeatRequest);
 
 fn world(topics: &[(&str, i32)]) -> World {
     let mut world = World::new(settings());
@@ -131,7 +131,7 @@ fn a_member_is_told_its_assignment_only_when_it_is_news() {
     assert!(world.beat(&mut one).assignment.is_some(), "it joins");
     assert_eq!(world.beat(&mut one).assignment, None, "nothing new");
     let full =
-        ConsumerHeartbeatAsk { rebalance: Some(REBALANCE), names: one.ask.names.clone(), ..one.asks() };
+        ConsumerHeartbeatRequest { rebalance: Some(REBALANCE), names: one.ask.names.clone(), ..one.asks() };
     assert!(world.beat_as(full).expect("alive").assignment.is_some(), "it asks for everything");
 }
 
@@ -313,7 +313,7 @@ fn requests_that_make_no_sense_are_invalid() {
         make(&mut ask);
         assert_eq!(world.beat_as(ask), Err(GroupError::InvalidRequest), "{what}");
     }
-    let long = ConsumerHeartbeatAsk { group: "g".repeat(40_000), ..joins };
+    let long = ConsumerHeartbeatRequest { group: "g".repeat(40_000), ..joins };
     assert_eq!(world.beat_as(long), Err(GroupError::InvalidGroupId));
     assert_eq!(world.coordinator.list().count(), 0, "nothing is kept of them");
 }
@@ -375,7 +375,7 @@ fn a_changed_subscription_moves_the_group() {
     let mut world = world(&[("orders", 2), ("payments", 2)]);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
-    let ask = ConsumerHeartbeatAsk { names: Some(["payments".to_owned()].into()), ..one.asks() };
+    let ask = ConsumerHeartbeatRequest { names: Some(["payments".to_owned()].into()), ..one.asks() };
     let answer = world.beat_as(ask).expect("alive");
     assert_eq!(answer.assignment, Some(BTreeSet::new()), "first it gives up");
     one.takes(&answer);
@@ -424,12 +424,12 @@ fn a_group_with_members_is_not_deleted_and_an_empty_one_is_with_all_records() {
     let id = world.commit(member(&one), 7);
     world.committed(id).expect("a member commits");
     let delete = |world: &mut World| {
-        let id = world.ask(Ask::Delete { group: GROUP.to_owned() });
+        let id = world.ask(GroupRequest::Delete { group: GROUP.to_owned() });
         world.answer(id)
     };
-    assert_eq!(delete(&mut world), Answer::Delete(Err(GroupError::NonEmptyGroup)));
+    assert_eq!(delete(&mut world), GroupResponse::Delete(Err(GroupError::NonEmptyGroup)));
     world.beat_as(one.goes(-1)).expect("it leaves");
-    assert_eq!(delete(&mut world), Answer::Delete(Ok(())));
+    assert_eq!(delete(&mut world), GroupResponse::Delete(Ok(())));
     assert_eq!((world.group_state(), world.offset()), (None, None));
     let world = world.restart(settings());
     assert_eq!((world.group_state(), world.offset()), (None, None));
@@ -442,7 +442,7 @@ fn somebody_who_joins_while_the_group_is_deleted_is_in_a_new_one() {
     world.beat(&mut one);
     world.beat_as(one.goes(-1)).expect("it leaves");
     world.hold();
-    world.ask(Ask::Delete { group: GROUP.to_owned() });
+    world.ask(GroupRequest::Delete { group: GROUP.to_owned() });
     let id = world.send(Mate::new("two", &["orders"]).asks());
     world.let_go(Ok(()));
     assert_eq!(world.told(id).expect("joined").epoch, 1);
@@ -461,7 +461,7 @@ fn subscribed_offsets_are_kept_and_others_age() {
     world.look();
     world.expire();
     assert_eq!(world.offset(), Some(7), "it is subscribed to");
-    let ask = ConsumerHeartbeatAsk { names: Some(["payments".to_owned()].into()), ..one.asks() };
+    let ask = ConsumerHeartbeatRequest { names: Some(["payments".to_owned()].into()), ..one.asks() };
     world.beat_as(ask).expect("alive");
     world.expire();
     assert_eq!(world.offset(), None);
@@ -508,7 +508,7 @@ fn thousands_of_members_that_come_and_vanish_leave_nothing() {
     assert!(held <= 50, "nobody gave anything up");
     world.pass(CONSUMER_SESSION + Duration::from_secs(1));
     assert_eq!(world.group_state(), Some("Empty"));
-    world.ask(Ask::Delete { group: GROUP.to_owned() });
+    world.ask(GroupRequest::Delete { group: GROUP.to_owned() });
     assert_eq!(world.group_state(), None);
 }
 
@@ -518,7 +518,7 @@ fn partitions_of_topics_that_nobody_knows_change_nothing() {
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
     let strange: BTreeSet<PartitionKey> = keys("nowhere", -5..5);
-    let ask = ConsumerHeartbeatAsk { owned: Some(strange), ..one.asks() };
+    let ask = ConsumerHeartbeatRequest { owned: Some(strange), ..one.asks() };
     let answer = world.beat_as(ask).expect("alive");
     assert_eq!((answer.epoch, answer.assignment), (1, None));
 }

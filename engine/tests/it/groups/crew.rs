@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use engine::base::{CoreId, NodeId, PartitionKey, TopicId};
-use engine::group::{Answer, Ask, ConsumerHeartbeatAnswer, ConsumerHeartbeatAsk, GroupError};
+use engine::group::{
+    ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, GroupError, GroupRequest, GroupResponse,
+};
 use engine::metadata::{Image, MetadataRecord, PartitionState, Position};
 use uuid::Uuid;
 
@@ -13,21 +15,21 @@ use crate::groups::world::*;
 /// A member as its client sees it.
 #[derive(Clone, Debug)]
 pub(crate) struct Mate {
-    pub(crate) ask: ConsumerHeartbeatAsk,
+    pub(crate) ask: ConsumerHeartbeatRequest,
     pub(crate) epoch: i32,
     pub(crate) owned: BTreeSet<PartitionKey>,
 }
 
 impl Mate {
     pub(crate) fn new(id: &str, topics: &[&str]) -> Mate {
-        let ask = ConsumerHeartbeatAsk {
+        let ask = ConsumerHeartbeatRequest {
             group: GROUP.to_owned(),
             member: id.to_owned(),
             rebalance: Some(REBALANCE),
             names: Some(topics.iter().map(|t| (*t).to_owned()).collect()),
             client_id: "client".to_owned(),
             client_host: "/127.0.0.1".to_owned(),
-            ..ConsumerHeartbeatAsk::default()
+            ..ConsumerHeartbeatRequest::default()
         };
         Mate { ask, epoch: 0, owned: BTreeSet::new() }
     }
@@ -46,11 +48,11 @@ impl Mate {
     }
 
     /// What it asks: everything when it joins, what it owns afterwards.
-    pub(crate) fn asks(&self) -> ConsumerHeartbeatAsk {
+    pub(crate) fn asks(&self) -> ConsumerHeartbeatRequest {
         if self.epoch == 0 {
-            return ConsumerHeartbeatAsk { owned: Some(BTreeSet::new()), ..self.ask.clone() };
+            return ConsumerHeartbeatRequest { owned: Some(BTreeSet::new()), ..self.ask.clone() };
         }
-        ConsumerHeartbeatAsk {
+        ConsumerHeartbeatRequest {
             epoch: self.epoch,
             owned: Some(self.owned.clone()),
             rebalance: None,
@@ -63,11 +65,11 @@ impl Mate {
     }
 
     /// What it asks when it goes, for good (-1) or for a while (-2).
-    pub(crate) fn goes(&self, epoch: i32) -> ConsumerHeartbeatAsk {
-        ConsumerHeartbeatAsk { epoch, owned: None, ..self.asks() }
+    pub(crate) fn goes(&self, epoch: i32) -> ConsumerHeartbeatRequest {
+        ConsumerHeartbeatRequest { epoch, owned: None, ..self.asks() }
     }
 
-    pub(crate) fn takes(&mut self, answer: &ConsumerHeartbeatAnswer) {
+    pub(crate) fn takes(&mut self, answer: &ConsumerHeartbeatResponse) {
         self.epoch = answer.epoch;
         if let Some(assignment) = &answer.assignment {
             self.owned.clone_from(assignment);
@@ -83,27 +85,27 @@ impl World {
     }
 
     /// A heartbeat as it is; its answer may still be to come.
-    pub(crate) fn send(&mut self, ask: ConsumerHeartbeatAsk) -> u64 {
-        self.ask(Ask::ConsumerHeartbeat(ask))
+    pub(crate) fn send(&mut self, ask: ConsumerHeartbeatRequest) -> u64 {
+        self.ask(GroupRequest::ConsumerHeartbeat(ask))
     }
 
-    pub(crate) fn told(&mut self, id: u64) -> Result<ConsumerHeartbeatAnswer, GroupError> {
+    pub(crate) fn told(&mut self, id: u64) -> Result<ConsumerHeartbeatResponse, GroupError> {
         match self.answer(id) {
-            Answer::ConsumerHeartbeat(answer) => answer.map_err(|refusal| refusal.error),
+            GroupResponse::ConsumerHeartbeat(answer) => answer.map_err(|refusal| refusal.error),
             other => panic!("not a heartbeat: {other:?}"),
         }
     }
 
     pub(crate) fn beat_as(
         &mut self,
-        ask: ConsumerHeartbeatAsk,
-    ) -> Result<ConsumerHeartbeatAnswer, GroupError> {
+        ask: ConsumerHeartbeatRequest,
+    ) -> Result<ConsumerHeartbeatResponse, GroupError> {
         let id = self.send(ask);
         self.told(id)
     }
 
     /// A heartbeat of a member that does what it is told.
-    pub(crate) fn beat(&mut self, mate: &mut Mate) -> ConsumerHeartbeatAnswer {
+    pub(crate) fn beat(&mut self, mate: &mut Mate) -> ConsumerHeartbeatResponse {
         let answer = self.beat_as(mate.asks()).expect("a heartbeat that is right");
         mate.takes(&answer);
         answer

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::group::{Answer, Ask, GroupError, Protocol};
+use engine::group::{GroupError, GroupRequest, GroupResponse, Protocol};
 
 use crate::groups::crew::*;
 use crate::groups::past::*;
@@ -96,7 +96,7 @@ fn what_waits_for_a_group_is_bounded_in_bytes() {
         .map(|nth| {
             let mut ask = join("", None, "", nth);
             ask.protocols = vec![Protocol { name: "range".to_owned(), metadata: metadata.clone() }];
-            world.ask(Ask::Join(ask))
+            world.ask(GroupRequest::Join(ask))
         })
         .collect();
     let refused = ids.iter().filter(|id| !world.waits(**id)).count();
@@ -118,11 +118,11 @@ fn assignments_of_leaders_are_bounded_in_bytes() {
     for nth in 0..200 {
         let mut ask = join("", None, "", nth);
         ask.who.group = format!("g{nth}");
-        let id = world.ask(Ask::Join(ask.clone()));
+        let id = world.ask(GroupRequest::Join(ask.clone()));
         let joined = match world.answer(id) {
-            Answer::Join(Ok(joined)) => joined,
+            GroupResponse::Join(Ok(joined)) => joined,
             other => {
-                assert_eq!(other, Answer::Join(Err((GroupError::GroupMaxSizeReached, String::new()))));
+                assert_eq!(other, GroupResponse::Join(Err((GroupError::GroupMaxSizeReached, String::new()))));
                 refused += 1;
                 continue;
             }
@@ -130,8 +130,8 @@ fn assignments_of_leaders_are_bounded_in_bytes() {
         let mut who = who(&joined);
         who.group = ask.who.group;
         let assignments = vec![(joined.member, part.clone())];
-        let sync = engine::group::SyncAsk { who, protocol_type: None, protocol: None, assignments };
-        let id = world.ask(Ask::Sync(sync));
+        let sync = engine::group::SyncGroupRequest { who, protocol_type: None, protocol: None, assignments };
+        let id = world.ask(GroupRequest::Sync(sync));
         world.synced(id);
     }
     assert!(refused >= 100, "nobody new joins above 64 MiB: {refused}");
@@ -144,10 +144,10 @@ fn very_many_protocols_of_one_member_are_refused() {
         let mut ask = join("", None, "", count);
         let named = |nth| Protocol { name: format!("p{nth}"), metadata: Bytes::new() };
         ask.protocols = (0..count).map(named).collect();
-        let id = world.ask(Ask::Join(ask));
+        let id = world.ask(GroupRequest::Join(ask));
         match (world.answer(id), expected) {
-            (Answer::Join(Ok(joined)), None) => assert_eq!(joined.protocol, "p0"),
-            (Answer::Join(Err((error, _))), Some(expected)) => assert_eq!(error, expected),
+            (GroupResponse::Join(Ok(joined)), None) => assert_eq!(joined.protocol, "p0"),
+            (GroupResponse::Join(Err((error, _))), Some(expected)) => assert_eq!(error, expected),
             (other, _) => panic!("{other:?}"),
         }
     }
@@ -159,8 +159,8 @@ fn very_many_offsets_of_a_group_of_very_many_members_are_deleted_at_once() {
     world.topics(&[("read", 1)]);
     let partitions: Vec<(String, i32)> =
         (0..20_000).map(|n| (if n % 2 == 0 { "read" } else { "other" }.to_owned(), n)).collect();
-    let id = world.ask(Ask::DeleteOffsets { group: GROUP.to_owned(), partitions });
-    let Answer::DeleteOffsets(Ok(results)) = world.answer(id) else { panic!("it is answered") };
+    let id = world.ask(GroupRequest::DeleteOffsets { group: GROUP.to_owned(), partitions });
+    let GroupResponse::DeleteOffsets(Ok(results)) = world.answer(id) else { panic!("it is answered") };
     let refused = results.iter().filter(|r| **r == Err(GroupError::GroupSubscribedToTopic)).count();
     assert_eq!((refused, results.len()), (10_000, 20_000));
 }
@@ -177,7 +177,7 @@ fn a_group_with_very_many_offsets_ends_in_appends_that_fit_into_batches() {
             metadata: String::new(),
         };
         let offsets = (0..10_000).map(offset).collect();
-        world.ask(Ask::Commit(engine::group::CommitAsk {
+        world.ask(GroupRequest::Commit(engine::group::OffsetCommitRequest {
             who: outsider(),
             knows_epochs: true,
             retention_ms: None,
@@ -187,11 +187,11 @@ fn a_group_with_very_many_offsets_ends_in_appends_that_fit_into_batches() {
     }
     assert_eq!(world.coordinator.committed_count(), 100_000);
     world.hold();
-    let id = world.ask(Ask::Delete { group: GROUP.to_owned() });
+    let id = world.ask(GroupRequest::Delete { group: GROUP.to_owned() });
     let size = |records: &[Record]| records.iter().map(|(key, _)| key.len()).sum::<usize>();
     let held = world.held.as_ref().expect("held back");
     assert!(held.len() > 1 && held.iter().all(|(_, records)| size(records) < 2 << 20));
     world.let_go(Ok(()));
-    assert_eq!(world.answer(id), Answer::Delete(Ok(())));
+    assert_eq!(world.answer(id), GroupResponse::Delete(Ok(())));
     assert_eq!(world.restart(settings()).coordinator.committed_count(), 0);
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::group::{ConsumerHeartbeatAsk, GroupError};
+use engine::group::{ConsumerHeartbeatRequest, GroupError};
 
 use crate::groups::crew::*;
 use crate::groups::world::*;
@@ -161,7 +161,7 @@ fn a_pattern_is_given_up_with_an_empty_one() {
     let mut one = Mate::by_pattern("a", "shop-.*");
     one.ask.names = Some(["orders".to_owned()].into());
     world.beat(&mut one);
-    let ask = ConsumerHeartbeatAsk { regex: Some(String::new()), ..one.asks() };
+    let ask = ConsumerHeartbeatRequest { regex: Some(String::new()), ..one.asks() };
     let answer = world.beat_as(ask).expect("alive");
     assert_eq!(answer.assignment, Some(keys("orders", 0..1)));
     let described = world.coordinator.describe_consumer(GROUP).expect("a group");

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use engine::base::PartitionKey;
-use engine::group::ConsumerHeartbeatAsk;
+use engine::group::ConsumerHeartbeatRequest;
 
 use crate::groups::crew::*;
 use crate::groups::damaged::Dice;
@@ -37,7 +37,7 @@ impl Client {
 
     fn calls(&mut self, world: &mut World) {
         let is_news = self.mate.epoch == 0 || self.mate.owned != self.said;
-        let mut ask: ConsumerHeartbeatAsk = self.mate.asks();
+        let mut ask: ConsumerHeartbeatRequest = self.mate.asks();
         ask.owned = ask.owned.filter(|_| is_news);
         ask.names = self.wants.take().or(ask.names);
         self.said.clone_from(&self.mate.owned);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::config::GroupSettings;
-use engine::group::{Ask, CommitAsk, CommitOffset};
+use engine::group::{CommitOffset, GroupRequest, OffsetCommitRequest};
 
 use crate::groups::world::*;
 
@@ -21,9 +21,14 @@ fn an_offset_is_kept_for_as_long_as_its_client_said() {
             metadata: String::new(),
         }];
         let retention_ms = retention.map(|time| time.as_millis() as u64);
-        let ask =
-            CommitAsk { who: outsider(), knows_epochs: false, retention_ms, transaction: None, offsets };
-        let id = world.ask(Ask::Commit(ask));
+        let ask = OffsetCommitRequest {
+            who: outsider(),
+            knows_epochs: false,
+            retention_ms,
+            transaction: None,
+            offsets,
+        };
+        let id = world.ask(GroupRequest::Commit(ask));
         world.committed(id).expect("nobody is in it");
         let mut world = world.restart(kept.clone());
         for days in 1..=gone_after {

@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::base::PartitionKey;
 use engine::config::{GroupSettings, Migration};
-use engine::group::{Answer, Ask, GroupError, JoinAnswer, JoinAsk, Protocol, SyncAsk};
+use engine::group::{
+    GroupError, GroupRequest, GroupResponse, JoinGroupRequest, JoinGroupResponse, Protocol, SyncGroupRequest,
+};
 use wire::stored::consumer_protocol::{assignment, assignment_bytes};
 
 use crate::groups::crew::*;
@@ -39,22 +41,22 @@ fn subscription(owned: &[i32], generation: i32) -> Bytes {
 }
 
 /// Makes a request wrong.
-type Spoil = fn(&mut JoinAsk);
+type Spoil = fn(&mut JoinGroupRequest);
 
 /// A member of the classic protocol as its client sees it.
 struct Old {
-    joined: JoinAnswer,
+    joined: JoinGroupResponse,
     owned: Vec<i32>,
 }
 
-fn join_as(member: &str, metadata: Bytes, fresh: u64) -> JoinAsk {
+fn join_as(member: &str, metadata: Bytes, fresh: u64) -> JoinGroupRequest {
     let mut ask = join(member, None, "", fresh);
     ask.protocols = vec![Protocol { name: "cooperative-sticky".to_owned(), metadata }];
     ask
 }
 
 fn join_old(world: &mut World, fresh: u64) -> u64 {
-    world.ask(Ask::Join(join_as("", subscription(&[], -1), fresh)))
+    world.ask(GroupRequest::Join(join_as("", subscription(&[], -1), fresh)))
 }
 
 /// A stable classic group of one that reads everything.
@@ -63,8 +65,12 @@ fn classic(world: &mut World) -> Old {
     let joined = world.joined(id);
     let everything = assignment_bytes(2, &[("orders", vec![0, 1, 2, 3])]);
     let assignments = vec![(joined.member.clone(), Bytes::from(everything))];
-    let id =
-        world.ask(Ask::Sync(SyncAsk { who: who(&joined), protocol_type: None, protocol: None, assignments }));
+    let id = world.ask(GroupRequest::Sync(SyncGroupRequest {
+        who: who(&joined),
+        protocol_type: None,
+        protocol: None,
+        assignments,
+    }));
     world.synced(id);
     Old { joined, owned: vec![0, 1, 2, 3] }
 }
@@ -74,9 +80,9 @@ impl Old {
     fn rejoin(&mut self, world: &mut World) {
         for _ in 0..4 {
             let metadata = subscription(&self.owned, self.joined.generation);
-            let id = world.ask(Ask::Join(join_as(&self.joined.member, metadata, 9)));
+            let id = world.ask(GroupRequest::Join(join_as(&self.joined.member, metadata, 9)));
             self.joined = world.joined(id);
-            let id = world.ask(Ask::Sync(SyncAsk {
+            let id = world.ask(GroupRequest::Sync(SyncGroupRequest {
                 who: who(&self.joined),
                 protocol_type: None,
                 protocol: None,
@@ -156,7 +162,7 @@ fn a_group_is_classic_again_when_the_last_new_member_leaves() {
     world.beat_as(new.goes(-1)).expect("it leaves");
     assert_eq!(world.group_type(), Some("classic"));
     assert_eq!(world.heartbeat(&old.joined), Err(GroupError::IllegalGeneration));
-    let id = world.ask(Ask::Join(join_as(&old.joined.member, subscription(&[], -1), 9)));
+    let id = world.ask(GroupRequest::Join(join_as(&old.joined.member, subscription(&[], -1), 9)));
     let joined = world.joined(id);
     assert_eq!(joined.leader, joined.member, "it assigns by itself again");
     let world = world.restart(settings());
@@ -225,7 +231,7 @@ fn who_waits_to_join_when_the_group_is_upgraded_comes_again() {
     world.beat(&mut Mate::new("new", &["orders"]));
     let (error, member) = world.join_error(waiting);
     assert_eq!(error, GroupError::RebalanceInProgress);
-    let id = world.ask(Ask::Join(join_as(&member, subscription(&[], -1), 2)));
+    let id = world.ask(GroupRequest::Join(join_as(&member, subscription(&[], -1), 2)));
     assert_eq!(world.joined(id).leader, "", "the coordinator assigns");
 }
 
@@ -263,11 +269,11 @@ fn a_classic_member_of_a_mixed_group_that_does_not_join_again_is_out() {
 fn a_classic_member_of_a_mixed_group_is_held_to_its_generation() {
     let mut world = world();
     let (old, new) = mixed(&mut world);
-    let wrong = JoinAnswer { generation: 99, ..old.joined.clone() };
+    let wrong = JoinGroupResponse { generation: 99, ..old.joined.clone() };
     assert_eq!(world.heartbeat(&wrong), Err(GroupError::IllegalGeneration));
     let id = world.commit(who(&wrong), 1);
     assert_eq!(world.committed(id), Err(GroupError::IllegalGeneration));
-    let other = JoinAnswer { member: new.ask.member.clone(), generation: new.epoch, ..old.joined };
+    let other = JoinGroupResponse { member: new.ask.member.clone(), generation: new.epoch, ..old.joined };
     assert_eq!(world.heartbeat(&other), Err(GroupError::UnknownMemberId), "it speaks the new protocol");
 }
 
@@ -288,11 +294,16 @@ fn an_assignment_that_gives_a_partition_to_two_is_not_believed_twice() {
     world.topics(&[("orders", 4)]);
     let ids = [join_old(&mut world, 1), join_old(&mut world, 2)];
     world.pass(Duration::from_secs(7));
-    let joined: Vec<JoinAnswer> = ids.iter().map(|id| world.joined(*id)).collect();
+    let joined: Vec<JoinGroupResponse> = ids.iter().map(|id| world.joined(*id)).collect();
     let lie = Bytes::from(assignment_bytes(2, &[("orders", vec![0, 1, 2, 3, 99]), ("nowhere", vec![0])]));
     for member in &joined {
         let assignments = joined.iter().map(|j| (j.member.clone(), lie.clone())).collect();
-        world.ask(Ask::Sync(SyncAsk { who: who(member), protocol_type: None, protocol: None, assignments }));
+        world.ask(GroupRequest::Sync(SyncGroupRequest {
+            who: who(member),
+            protocol_type: None,
+            protocol: None,
+            assignments,
+        }));
     }
     world.beat(&mut Mate::new("new", &["orders"]));
     let group = world.coordinator.describe_consumer(GROUP).expect("upgraded");
@@ -312,7 +323,7 @@ fn a_classic_member_that_joins_a_group_of_the_new_protocol_is_held_to_the_same_b
     for (spoil, error) in spoil {
         let mut ask = join_as("", subscription(&[], -1), 7);
         spoil(&mut ask);
-        let id = world.ask(Ask::Join(ask));
+        let id = world.ask(GroupRequest::Join(ask));
         assert_eq!(world.join_error(id).0, error);
     }
 }
@@ -322,7 +333,7 @@ fn a_heartbeat_that_is_refused_leaves_a_classic_group_as_it_was() {
     let mut world = world();
     let old = classic(&mut world);
     let written = world.log.len();
-    let spoil: [fn(&mut engine::group::ConsumerHeartbeatAsk); 5] = [
+    let spoil: [fn(&mut engine::group::ConsumerHeartbeatRequest); 5] = [
         |ask| ask.member = String::new(),
         |ask| ask.rebalance = None,
         |ask| ask.owned = None,
@@ -348,11 +359,15 @@ fn a_group_whose_assignor_says_something_of_its_own_is_not_upgraded() {
     part.truncate(length);
     part.extend_from_slice(&[0, 0, 0, 1, 9]);
     let assignments = vec![(joined.member.clone(), Bytes::from(part))];
-    let id =
-        world.ask(Ask::Sync(SyncAsk { who: who(&joined), protocol_type: None, protocol: None, assignments }));
+    let id = world.ask(GroupRequest::Sync(SyncGroupRequest {
+        who: who(&joined),
+        protocol_type: None,
+        protocol: None,
+        assignments,
+    }));
     world.synced(id);
     let id = world.send(Mate::new("new", &["orders"]).asks());
-    let Answer::ConsumerHeartbeat(Err(refusal)) = world.answer(id) else { panic!("it is refused") };
+    let GroupResponse::ConsumerHeartbeat(Err(refusal)) = world.answer(id) else { panic!("it is refused") };
     assert_eq!(refusal.error, GroupError::GroupIdNotFound);
     assert_eq!(
         refusal.text,

@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use engine::config::GroupSettings;
 use engine::group::{
-    Answer, Ask, Coordinator, Effect, GroupError, JoinAnswer, JoinAsk, Leaver, MemberRef, State, Token,
-    partition_of,
+    Coordinator, Effect, GroupError, GroupRequest, GroupResponse, JoinGroupRequest, JoinGroupResponse,
+    LeavingMember, MemberRef, State, Token, partition_of,
 };
 
 use world::*;
@@ -40,7 +40,7 @@ fn a_dynamic_member_is_given_an_id_first_and_joins_with_it() {
     let mut world = World::new(settings());
     let mut ask = join("", None, "a", 1);
     ask.known_id_required = true;
-    let id = world.ask(Ask::Join(ask));
+    let id = world.ask(GroupRequest::Join(ask));
     let (error, member) = world.join_error(id);
     assert_eq!((error, member.as_str()), (GroupError::MemberIdRequired, "client-id1"));
     let id = world.join(&member, None, "a");
@@ -53,7 +53,7 @@ fn an_id_that_is_never_used_holds_up_a_rebalance_for_its_session_only() {
     let mut world = World::new(settings());
     let mut ask = join("", None, "a", 1);
     ask.known_id_required = true;
-    let id = world.ask(Ask::Join(ask));
+    let id = world.ask(GroupRequest::Join(ask));
     world.join_error(id);
     let id = world.join("", None, "a");
     assert!(world.waits(id), "the other may still come");
@@ -104,7 +104,7 @@ fn an_assignment_that_could_not_be_written_starts_another_rebalance() {
     world.hold();
     let sync = world.sync(&joined, &[(&joined.member, "all")]);
     world.let_go(Err(GroupError::NotCoordinator));
-    assert_eq!(world.answer(sync), Answer::Sync(Err(GroupError::NotCoordinator)));
+    assert_eq!(world.answer(sync), GroupResponse::Sync(Err(GroupError::NotCoordinator)));
     assert_eq!(world.state(), Some(State::PreparingRebalance));
 }
 
@@ -150,23 +150,23 @@ fn a_broker_that_was_paused_does_not_expire_its_members() {
 fn a_wrong_generation_an_unknown_member_and_a_bad_session_are_refused() {
     let mut world = World::new(settings());
     let joined = world.stable();
-    let old = JoinAnswer { generation: joined.generation - 1, ..joined.clone() };
+    let old = JoinGroupResponse { generation: joined.generation - 1, ..joined.clone() };
     assert_eq!(world.heartbeat(&old), Err(GroupError::IllegalGeneration));
-    let stranger = JoinAnswer { member: "stranger".to_owned(), ..joined };
+    let stranger = JoinGroupResponse { member: "stranger".to_owned(), ..joined };
     assert_eq!(world.heartbeat(&stranger), Err(GroupError::UnknownMemberId));
     let id = world.join("stranger", None, "a");
     assert_eq!(world.join_error(id).0, GroupError::UnknownMemberId);
     let mut ask = join("", None, "a", 9);
     ask.session = Duration::from_millis(1);
-    let id = world.ask(Ask::Join(ask));
+    let id = world.ask(GroupRequest::Join(ask));
     assert_eq!(world.join_error(id).0, GroupError::InvalidSessionTimeout);
     let mut ask = join("", None, "a", 10);
     ask.protocols[0].name = "sticky".to_owned();
-    let id = world.ask(Ask::Join(ask));
+    let id = world.ask(GroupRequest::Join(ask));
     assert_eq!(world.join_error(id).0, GroupError::InconsistentGroupProtocol);
     let mut ask = join("", None, "a", 11);
     ask.who.group.clear();
-    let id = world.ask(Ask::Join(ask));
+    let id = world.ask(GroupRequest::Join(ask));
     assert_eq!(world.join_error(id).0, GroupError::InvalidGroupId);
 }
 
@@ -185,11 +185,11 @@ fn ids_that_are_given_away_and_never_used_are_bounded() {
     let mut given = 0;
     for n in 0..300_000 {
         let mut out = Vec::new();
-        let ask = JoinAsk { known_id_required: true, ..join("", None, "a", n) };
-        coordinator.ask(now, Token(n), Ask::Join(ask), &mut out);
+        let ask = JoinGroupRequest { known_id_required: true, ..join("", None, "a", n) };
+        coordinator.ask(now, Token(n), GroupRequest::Join(ask), &mut out);
         match &out[..] {
-            [Effect::Answer(_, Answer::Join(Err((GroupError::MemberIdRequired, _))))] => given += 1,
-            [Effect::Answer(_, Answer::Join(Err((GroupError::GroupMaxSizeReached, _))))] => break,
+            [Effect::Answer(_, GroupResponse::Join(Err((GroupError::MemberIdRequired, _))))] => given += 1,
+            [Effect::Answer(_, GroupResponse::Join(Err((GroupError::GroupMaxSizeReached, _))))] => break,
             other => panic!("neither an id nor a refusal: {other:?}"),
         }
     }
@@ -212,18 +212,18 @@ fn a_static_member_comes_back_without_a_rebalance_and_its_old_self_is_fenced() {
     let id = world.sync(&after, &[]);
     assert_eq!(world.synced(id).assignment, "everything");
     let fenced = MemberRef { instance: Some("till-1".to_owned()), ..who(&before) };
-    let id = world.ask(Ask::Heartbeat(fenced));
-    assert_eq!(world.answer(id), Answer::Heartbeat(Err(GroupError::FencedInstanceId)));
+    let id = world.ask(GroupRequest::Heartbeat(fenced));
+    assert_eq!(world.answer(id), GroupResponse::Heartbeat(Err(GroupError::FencedInstanceId)));
 }
 
 #[test]
 fn leaving_hands_the_part_to_the_others_and_the_last_one_leaves_an_empty_group() {
     let mut world = World::new(settings());
     let joined = world.stable();
-    let leaver = Leaver { member: joined.member.clone(), instance: None };
-    let stranger = Leaver { member: "stranger".to_owned(), instance: None };
-    let id = world.ask(Ask::Leave { group: GROUP.to_owned(), members: vec![leaver, stranger] });
-    let Answer::Leave(Ok(left)) = world.answer(id) else { panic!("not a leave") };
+    let leaver = LeavingMember { member: joined.member.clone(), instance: None };
+    let stranger = LeavingMember { member: "stranger".to_owned(), instance: None };
+    let id = world.ask(GroupRequest::Leave { group: GROUP.to_owned(), members: vec![leaver, stranger] });
+    let GroupResponse::Leave(Ok(left)) = world.answer(id) else { panic!("not a leave") };
     assert_eq!([left[0].result, left[1].result], [Ok(()), Err(GroupError::UnknownMemberId)]);
     assert_eq!(world.state(), Some(State::Empty));
     assert_eq!(world.coordinator.describe(GROUP).map(|d| d.members.len()), Some(0));
@@ -313,18 +313,18 @@ fn a_group_is_deleted_only_when_it_is_empty_and_stays_deleted() {
     let joined = world.stable();
     let id = world.commit(who(&joined), 42);
     world.committed(id).expect("a member commits");
-    let delete = || Ask::Delete { group: GROUP.to_owned() };
+    let delete = || GroupRequest::Delete { group: GROUP.to_owned() };
     let id = world.ask(delete());
-    assert_eq!(world.answer(id), Answer::Delete(Err(GroupError::NonEmptyGroup)));
-    let leaver = Leaver { member: joined.member, instance: None };
-    world.ask(Ask::Leave { group: GROUP.to_owned(), members: vec![leaver] });
+    assert_eq!(world.answer(id), GroupResponse::Delete(Err(GroupError::NonEmptyGroup)));
+    let leaver = LeavingMember { member: joined.member, instance: None };
+    world.ask(GroupRequest::Leave { group: GROUP.to_owned(), members: vec![leaver] });
     let id = world.ask(delete());
-    assert_eq!(world.answer(id), Answer::Delete(Ok(())));
+    assert_eq!(world.answer(id), GroupResponse::Delete(Ok(())));
     assert_eq!(world.state(), None);
     let mut world = world.restart(settings());
     assert_eq!((world.state(), world.offset()), (None, None));
     let id = world.ask(delete());
-    assert_eq!(world.answer(id), Answer::Delete(Err(GroupError::GroupIdNotFound)));
+    assert_eq!(world.answer(id), GroupResponse::Delete(Err(GroupError::GroupIdNotFound)));
 }
 
 #[test]
@@ -339,9 +339,9 @@ fn offsets_of_a_topic_that_is_read_cannot_be_deleted() {
     let id = world.commit(who(&joined), 42);
     world.committed(id).expect("a member commits");
     let partitions = vec![("orders".to_owned(), 0), ("other".to_owned(), 0)];
-    let id = world.ask(Ask::DeleteOffsets { group: GROUP.to_owned(), partitions });
+    let id = world.ask(GroupRequest::DeleteOffsets { group: GROUP.to_owned(), partitions });
     let expected = vec![Err(GroupError::GroupSubscribedToTopic), Ok(())];
-    assert_eq!(world.answer(id), Answer::DeleteOffsets(Ok(expected)));
+    assert_eq!(world.answer(id), GroupResponse::DeleteOffsets(Ok(expected)));
     assert_eq!(world.offset(), Some(42));
 }
 
@@ -358,9 +358,9 @@ fn offsets_outlive_their_group_for_as_long_as_they_are_kept() {
     }
     world.expire();
     assert_eq!(world.offset(), Some(42), "never while its group is in use");
-    world.ask(Ask::Leave {
+    world.ask(GroupRequest::Leave {
         group: GROUP.to_owned(),
-        members: vec![Leaver { member: joined.member, instance: None }],
+        members: vec![LeavingMember { member: joined.member, instance: None }],
     });
     world.pass(Duration::from_secs(60));
     world.expire();
@@ -386,7 +386,7 @@ fn a_topic_that_is_deleted_takes_its_offsets_along() {
 fn records_that_are_damaged_or_newer_are_told_apart() {
     let mut coordinator = Coordinator::new(settings());
     assert!(coordinator.replay(&[0, 1, 0], None).is_err());
-    assert_eq!(coordinator.replay(&[0, 99, 1, 2, 3], None), Ok(engine::group::Replayed::Unknown(99)));
+    assert_eq!(coordinator.replay(&[0, 99, 1, 2, 3], None), Ok(engine::group::ReplayOutcome::Unknown(99)));
 }
 
 #[test]
@@ -396,11 +396,11 @@ fn who_joins_by_the_new_protocol_while_an_empty_group_is_deleted_waits_for_its_e
     let id = world.commit(outsider(), 7);
     world.committed(id).expect("nobody is in it");
     world.hold();
-    let delete = world.ask(Ask::Delete { group: GROUP.to_owned() });
+    let delete = world.ask(GroupRequest::Delete { group: GROUP.to_owned() });
     let mut crew = [crew::Mate::new("one", &["orders"]), crew::Mate::new("two", &["orders"])];
     let asked = [world.send(crew[0].asks()), world.send(crew[1].asks())];
     world.let_go(Ok(()));
-    assert_eq!(world.answer(delete), Answer::Delete(Ok(())));
+    assert_eq!(world.answer(delete), GroupResponse::Delete(Ok(())));
     for (mate, id) in crew.iter_mut().zip(asked) {
         mate.takes(&world.told(id).expect("it joins"));
     }
@@ -431,7 +431,7 @@ fn a_commit_on_its_way_when_its_group_is_deleted_does_not_come_back() {
     let id = world.commit(outsider(), 1);
     world.committed(id).expect("nobody is in it");
     world.hold();
-    world.ask(Ask::Commit(engine::group::CommitAsk {
+    world.ask(GroupRequest::Commit(engine::group::OffsetCommitRequest {
         who: outsider(),
         knows_epochs: true,
         retention_ms: None,
@@ -444,9 +444,9 @@ fn a_commit_on_its_way_when_its_group_is_deleted_does_not_come_back() {
             metadata: String::new(),
         }],
     }));
-    let delete = world.ask(Ask::Delete { group: GROUP.to_owned() });
+    let delete = world.ask(GroupRequest::Delete { group: GROUP.to_owned() });
     world.let_go(Ok(()));
-    assert_eq!(world.answer(delete), Answer::Delete(Ok(())));
+    assert_eq!(world.answer(delete), GroupResponse::Delete(Ok(())));
     assert_eq!(world.coordinator.committed_count(), 0);
     let world = world.restart(settings());
     assert_eq!(world.coordinator.committed_count(), 0, "nor after a restart");
@@ -480,14 +480,14 @@ fn an_offset_that_is_committed_again_while_the_old_one_expires_stays() {
         leader_epoch: -1,
         metadata: String::new(),
     };
-    let ask = engine::group::CommitAsk {
+    let ask = engine::group::OffsetCommitRequest {
         who: outsider(),
         knows_epochs: true,
         retention_ms: None,
         transaction: None,
         offsets: vec![payments],
     };
-    let id = world.ask(Ask::Commit(ask));
+    let id = world.ask(GroupRequest::Commit(ask));
     world.committed(id).expect("nobody is in it");
     world.hold();
     let id = world.commit(outsider(), 2);
@@ -502,7 +502,7 @@ fn an_offset_that_is_committed_again_while_the_old_one_expires_stays() {
 fn texts_that_no_record_can_hold_are_refused_and_never_cut() {
     let mut world = World::new(settings());
     let long = "x".repeat(32_767);
-    let spoil: [fn(&mut JoinAsk, String); 5] = [
+    let spoil: [fn(&mut JoinGroupRequest, String); 5] = [
         |ask, long| ask.client_id = long,
         |ask, long| ask.who.instance = Some(long),
         |ask, long| ask.who.member = long,
@@ -512,13 +512,13 @@ fn texts_that_no_record_can_hold_are_refused_and_never_cut() {
     for spoil in spoil {
         let mut ask = join("", None, "a", 1);
         spoil(&mut ask, long.clone());
-        let id = world.ask(Ask::Join(ask));
+        let id = world.ask(GroupRequest::Join(ask));
         assert_eq!(world.join_error(id).0, GroupError::InvalidRequest);
     }
     assert_eq!(world.state(), None);
     let mut ask = join("", None, "a", 1);
     ask.client_id = "x".repeat(32_000);
-    let id = world.ask(Ask::Join(ask));
+    let id = world.ask(GroupRequest::Join(ask));
     let joined = world.joined(id);
     let id = world.sync(&joined, &[(&joined.member, "everything")]);
     world.synced(id);
@@ -537,14 +537,14 @@ fn text_beside_an_offset_that_no_record_can_hold_is_refused_whatever_the_setting
             leader_epoch: -1,
             metadata: "x".repeat(length),
         }];
-        let ask = engine::group::CommitAsk {
+        let ask = engine::group::OffsetCommitRequest {
             who: outsider(),
             knows_epochs: true,
             retention_ms: None,
             transaction: None,
             offsets,
         };
-        let id = world.ask(Ask::Commit(ask));
+        let id = world.ask(GroupRequest::Commit(ask));
         assert_eq!(world.committed(id), expected);
     }
 }

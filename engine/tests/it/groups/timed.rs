@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::group::{Answer, Ask, GroupError, JoinAsk, State, Token};
+use engine::group::{GroupError, GroupRequest, GroupResponse, JoinGroupRequest, State, Token};
 
 use crate::groups::crew::Mate;
 use crate::groups::world::*;
@@ -19,10 +19,10 @@ fn almost_full() -> World {
     let mut world = World::new(settings());
     let now = at(world.now);
     for n in 0..TIMERS_MAX - ROOM {
-        let mut ask = JoinAsk { known_id_required: true, ..join("", None, "a", n) };
+        let mut ask = JoinGroupRequest { known_id_required: true, ..join("", None, "a", n) };
         ask.who.group = "others".to_owned();
         ask.session = Duration::from_secs(1800);
-        world.coordinator.ask(now, Token(0), Ask::Join(ask), &mut Vec::new());
+        world.coordinator.ask(now, Token(0), GroupRequest::Join(ask), &mut Vec::new());
     }
     world
 }
@@ -31,7 +31,7 @@ fn almost_full() -> World {
 fn has_room(mut world: World) {
     let mut ask = join("", None, "a", 0);
     ask.who.group = "new".to_owned();
-    let id = world.ask(Ask::Join(ask));
+    let id = world.ask(GroupRequest::Join(ask));
     world.joined(id);
 }
 
@@ -70,7 +70,7 @@ fn a_member_that_joins_again_and_again_leaves_room_for_others() {
     ask.rebalance = Duration::from_millis(i32::MAX as u64);
     for n in 0..=ROOM {
         ask.protocols[0].metadata = Bytes::from(n.to_string());
-        let id = world.ask(Ask::Join(ask.clone()));
+        let id = world.ask(GroupRequest::Join(ask.clone()));
         ask.who.member = world.joined(id).member;
     }
     has_room(world);
@@ -123,14 +123,15 @@ fn a_group_that_nobody_came_to_with_the_id_given_is_empty() {
     let mut world = World::new(settings());
     world.topics(&[("orders", 2)]);
     let give_an_id = |world: &mut World| {
-        let id = world.ask(Ask::Join(JoinAsk { known_id_required: true, ..join("", None, "a", 1) }));
+        let id = world
+            .ask(GroupRequest::Join(JoinGroupRequest { known_id_required: true, ..join("", None, "a", 1) }));
         assert_eq!(world.join_error(id).0, GroupError::MemberIdRequired);
     };
     give_an_id(&mut world);
     let id = world.commit(outsider(), 7);
     assert_eq!((world.committed(id), world.offset()), (Ok(()), Some(7)));
-    let id = world.ask(Ask::Delete { group: GROUP.to_owned() });
-    assert_eq!((world.answer(id), world.offset()), (Answer::Delete(Ok(())), None));
+    let id = world.ask(GroupRequest::Delete { group: GROUP.to_owned() });
+    assert_eq!((world.answer(id), world.offset()), (GroupResponse::Delete(Ok(())), None));
     give_an_id(&mut world);
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);

@@ -2,8 +2,8 @@
 
 use engine::base::{ProducerEpoch, ProducerId, Verification};
 use engine::group::{
-    Answer, Ask, CommitAsk, CommitOffset, Coordinator, Effect, GroupError, InTransaction, MemberRef, Token,
-    TransactionEnd,
+    CommitOffset, Coordinator, Effect, GroupError, GroupRequest, GroupResponse, MemberRef,
+    OffsetCommitRequest, Token, TransactionEnd, TxnContext,
 };
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ enum Entry {
 struct Desk {
     coordinator: Coordinator,
     log: Vec<Entry>,
-    answers: Vec<Answer>,
+    answers: Vec<GroupResponse>,
 }
 
 const NOW: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ impl Desk {
         Desk { coordinator, log, answers: Vec::new() }
     }
 
-    fn ask(&mut self, ask: Ask) -> Answer {
+    fn ask(&mut self, ask: GroupRequest) -> GroupResponse {
         let mut out = Vec::new();
         self.coordinator.ask(at(NOW), Token(0), ask, &mut out);
         while !out.is_empty() {
@@ -86,19 +86,19 @@ impl Desk {
             leader_epoch: -1,
             metadata: String::new(),
         }];
-        let transaction = producer.map(|id| InTransaction {
+        let transaction = producer.map(|id| TxnContext {
             producer: ProducerId(id),
             epoch: ProducerEpoch(0),
             verification: Verification::ByEpoch,
         });
-        let ask = CommitAsk { who, knows_epochs: true, retention_ms: None, transaction, offsets };
-        assert_eq!(self.ask(Ask::Commit(ask)), Answer::Commit(vec![Ok(())]));
+        let ask = OffsetCommitRequest { who, knows_epochs: true, retention_ms: None, transaction, offsets };
+        assert_eq!(self.ask(GroupRequest::Commit(ask)), GroupResponse::Commit(vec![Ok(())]));
     }
 
     fn end(&mut self, producer: i64, committed: bool) {
         let (producer, epoch) = (ProducerId(producer), ProducerEpoch(0));
         let end = TransactionEnd { producer, epoch, coordinator_epoch: 0, committed, version: 0 };
-        assert_eq!(self.ask(Ask::EndTransaction(end)), Answer::EndTransaction(Ok(())));
+        assert_eq!(self.ask(GroupRequest::EndTransaction(end)), GroupResponse::EndTransaction(Ok(())));
     }
 
     /// What is committed, and whether that may change with a transaction. The next start knows the same.
@@ -143,11 +143,11 @@ fn a_group_that_is_deleted_takes_the_offsets_of_open_transactions_along() {
     let mut desk = Desk::of(Vec::new());
     desk.commit(None, 1);
     desk.commit(Some(7), 5);
-    assert_eq!(desk.ask(Ask::Delete { group: GROUP.to_owned() }), Answer::Delete(Ok(())));
+    assert_eq!(desk.ask(GroupRequest::Delete { group: GROUP.to_owned() }), GroupResponse::Delete(Ok(())));
     desk.end(7, true);
     assert_eq!(desk.offset(), (None, false));
     assert_eq!(
-        desk.ask(Ask::Delete { group: GROUP.to_owned() }),
-        Answer::Delete(Err(GroupError::GroupIdNotFound))
+        desk.ask(GroupRequest::Delete { group: GROUP.to_owned() }),
+        GroupResponse::Delete(Err(GroupError::GroupIdNotFound))
     );
 }

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use engine::base::{Instant, Now, WallMs};
 use engine::config::GroupSettings;
 use engine::group::{
-    Answer, AppendId, Ask, CommitAsk, CommitOffset, Coordinator, Effect, GroupError, JoinAnswer, JoinAsk,
-    Leaver, MemberRef, Protocol, State, SyncAnswer, SyncAsk, Token,
+    AppendId, CommitOffset, Coordinator, Effect, GroupError, GroupRequest, GroupResponse, JoinGroupRequest,
+    JoinGroupResponse, LeavingMember, MemberRef, OffsetCommitRequest, Protocol, State, SyncGroupRequest,
+    SyncGroupResponse, Token,
 };
 
 pub(crate) const GROUP: &str = "shop";
@@ -22,7 +23,7 @@ pub(crate) struct World {
     pub(crate) coordinator: Coordinator,
     pub(crate) now: Duration,
     pub(crate) next: u64,
-    pub(crate) answers: BTreeMap<u64, Answer>,
+    pub(crate) answers: BTreeMap<u64, GroupResponse>,
     /// Appends that are not durable yet, if they are held back.
     pub(crate) held: Option<Vec<(AppendId, Vec<Record>)>>,
     pub(crate) log: Vec<Record>,
@@ -62,7 +63,7 @@ impl World {
         world
     }
 
-    pub(crate) fn ask(&mut self, ask: Ask) -> u64 {
+    pub(crate) fn ask(&mut self, ask: GroupRequest) -> u64 {
         self.next += 1;
         let id = self.next;
         let mut out = Vec::new();
@@ -130,7 +131,7 @@ impl World {
         self.carry_out(out);
     }
 
-    pub(crate) fn answer(&mut self, id: u64) -> Answer {
+    pub(crate) fn answer(&mut self, id: u64) -> GroupResponse {
         self.answers.remove(&id).expect("an answer by now")
     }
 
@@ -141,40 +142,45 @@ impl World {
     pub(crate) fn join(&mut self, member: &str, instance: Option<&str>, subscription: &'static str) -> u64 {
         self.next += 1;
         let ask = join(member, instance, subscription, self.next);
-        self.ask(Ask::Join(ask))
+        self.ask(GroupRequest::Join(ask))
     }
 
-    pub(crate) fn joined(&mut self, id: u64) -> JoinAnswer {
+    pub(crate) fn joined(&mut self, id: u64) -> JoinGroupResponse {
         match self.answer(id) {
-            Answer::Join(Ok(joined)) => joined,
+            GroupResponse::Join(Ok(joined)) => joined,
             other => panic!("not a successful join: {other:?}"),
         }
     }
 
     pub(crate) fn join_error(&mut self, id: u64) -> (GroupError, String) {
         match self.answer(id) {
-            Answer::Join(Err(error)) => error,
+            GroupResponse::Join(Err(error)) => error,
             other => panic!("not a failed join: {other:?}"),
         }
     }
 
-    pub(crate) fn sync(&mut self, joined: &JoinAnswer, parts: &[(&str, &'static str)]) -> u64 {
+    pub(crate) fn sync(&mut self, joined: &JoinGroupResponse, parts: &[(&str, &'static str)]) -> u64 {
         let assignments =
             parts.iter().map(|(id, part)| ((*id).to_owned(), Bytes::from_static(part.as_bytes()))).collect();
-        self.ask(Ask::Sync(SyncAsk { who: who(joined), protocol_type: None, protocol: None, assignments }))
+        self.ask(GroupRequest::Sync(SyncGroupRequest {
+            who: who(joined),
+            protocol_type: None,
+            protocol: None,
+            assignments,
+        }))
     }
 
-    pub(crate) fn synced(&mut self, id: u64) -> SyncAnswer {
+    pub(crate) fn synced(&mut self, id: u64) -> SyncGroupResponse {
         match self.answer(id) {
-            Answer::Sync(Ok(synced)) => synced,
+            GroupResponse::Sync(Ok(synced)) => synced,
             other => panic!("not a successful sync: {other:?}"),
         }
     }
 
-    pub(crate) fn heartbeat(&mut self, joined: &JoinAnswer) -> Result<(), GroupError> {
-        let id = self.ask(Ask::Heartbeat(who(joined)));
+    pub(crate) fn heartbeat(&mut self, joined: &JoinGroupResponse) -> Result<(), GroupError> {
+        let id = self.ask(GroupRequest::Heartbeat(who(joined)));
         match self.answer(id) {
-            Answer::Heartbeat(result) => result,
+            GroupResponse::Heartbeat(result) => result,
             other => panic!("not a heartbeat: {other:?}"),
         }
     }
@@ -187,7 +193,7 @@ impl World {
             leader_epoch: 3,
             metadata: "näin".to_owned(),
         }];
-        self.ask(Ask::Commit(CommitAsk {
+        self.ask(GroupRequest::Commit(OffsetCommitRequest {
             who,
             knows_epochs: true,
             retention_ms: None,
@@ -198,7 +204,7 @@ impl World {
 
     pub(crate) fn committed(&mut self, id: u64) -> Result<(), GroupError> {
         match self.answer(id) {
-            Answer::Commit(results) => results[0],
+            GroupResponse::Commit(results) => results[0],
             other => panic!("not a commit: {other:?}"),
         }
     }
@@ -213,7 +219,7 @@ impl World {
     }
 
     /// A stable group of one.
-    pub(crate) fn stable(&mut self) -> JoinAnswer {
+    pub(crate) fn stable(&mut self) -> JoinGroupResponse {
         let id = self.join("", None, "a");
         let joined = self.joined(id);
         let id = self.sync(&joined, &[(&joined.member, "everything")]);
@@ -258,8 +264,13 @@ pub(crate) fn at(now: Duration) -> Now {
     Now { mono: Instant(now.as_nanos() as u64), wall: WallMs(1_700_000_000_000 + now.as_millis() as i64) }
 }
 
-pub(crate) fn join(member: &str, instance: Option<&str>, subscription: &'static str, fresh: u64) -> JoinAsk {
-    JoinAsk {
+pub(crate) fn join(
+    member: &str,
+    instance: Option<&str>,
+    subscription: &'static str,
+    fresh: u64,
+) -> JoinGroupRequest {
+    JoinGroupRequest {
         who: MemberRef {
             group: GROUP.to_owned(),
             generation: -1,
@@ -281,7 +292,7 @@ pub(crate) fn join(member: &str, instance: Option<&str>, subscription: &'static 
     }
 }
 
-pub(crate) fn who(joined: &JoinAnswer) -> MemberRef {
+pub(crate) fn who(joined: &JoinGroupResponse) -> MemberRef {
     MemberRef {
         group: GROUP.to_owned(),
         generation: joined.generation,
@@ -290,9 +301,9 @@ pub(crate) fn who(joined: &JoinAnswer) -> MemberRef {
     }
 }
 
-pub(crate) fn leave(joined: &JoinAnswer) -> Ask {
-    let member = Leaver { member: joined.member.clone(), instance: None };
-    Ask::Leave { group: GROUP.to_owned(), members: vec![member] }
+pub(crate) fn leave(joined: &JoinGroupResponse) -> GroupRequest {
+    let member = LeavingMember { member: joined.member.clone(), instance: None };
+    GroupRequest::Leave { group: GROUP.to_owned(), members: vec![member] }
 }
 
 pub(crate) fn outsider() -> MemberRef {

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-use crate::load::interval::Clock;
-use crate::load::recorder::Measured;
+use crate::load::interval::LatencyKind;
+use crate::load::recorder::Measurements;
 use crate::report::quantile::value_ns;
 
 /// How far the measured percentile may be from what arithmetic demands.
@@ -44,16 +44,20 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn of((percentile, q): (&'static str, f64), measured: &Measured, demanded: Duration) -> Row {
+    pub(super) fn of(
+        (percentile, q): (&'static str, f64),
+        measured: &Measurements,
+        demanded: Duration,
+    ) -> Row {
         let us = |ns: u64| ns as f64 / 1e3;
         let whole = |clock| measured.latency.of(clock).map_or(0.0, |samples| us(value_ns(samples, q)));
         let intervals: Vec<f64> = measured
             .intervals
             .iter()
-            .filter_map(|interval| interval.latency.of(Clock::Response))
+            .filter_map(|interval| interval.latency.of(LatencyKind::Response))
             .map(|histogram| us(value_ns(histogram, q)))
             .collect();
-        let planned_send_us = whole(Clock::Response);
+        let planned_send_us = whole(LatencyKind::Response);
         let demanded_us = demanded.as_secs_f64() * 1e6;
         Row {
             percentile,
@@ -61,7 +65,7 @@ impl Row {
             planned_send_us,
             error: planned_send_us / demanded_us - 1.0,
             averaged_us: intervals.iter().sum::<f64>() / intervals.len().max(1) as f64,
-            actual_send_us: whole(Clock::Service),
+            actual_send_us: whole(LatencyKind::Service),
         }
     }
 
@@ -73,10 +77,11 @@ impl Row {
 
 /// The largest response time outside the stop, microseconds: the noise of the machine. The interval
 /// that saw the end of the stop, and the next, which may have drained the rest, are left out.
-pub(super) fn elsewhere_max_us(measured: &Measured) -> f64 {
+pub(super) fn elsewhere_max_us(measured: &Measurements) -> f64 {
     let largest = |samples: &Histogram<u64>| samples.max();
     let intervals = measured.intervals.iter();
-    let largest: Vec<u64> = intervals.map(|i| i.latency.of(Clock::Response).map_or(0, largest)).collect();
+    let largest: Vec<u64> =
+        intervals.map(|i| i.latency.of(LatencyKind::Response).map_or(0, largest)).collect();
     let at = (0..largest.len()).max_by_key(|i| largest[*i]).unwrap_or(0);
     let rest = largest.iter().enumerate().filter(|(i, _)| *i != at && *i != at + 1);
     rest.map(|(_, ns)| *ns).max().unwrap_or(0) as f64 / 1e3
@@ -97,8 +102,8 @@ mod tests {
             let sent = if stopped.contains(&due) { stopped.end } else { due };
             let acknowledged = sent * MS + MS / 10;
             recorder.cut(acknowledged);
-            recorder.latency(Clock::Response, due * MS, due * MS, acknowledged);
-            recorder.latency(Clock::Service, due * MS, sent * MS, acknowledged);
+            recorder.latency(LatencyKind::Response, due * MS, due * MS, acknowledged);
+            recorder.latency(LatencyKind::Service, due * MS, sent * MS, acknowledged);
         }
         Row::of(("p99", 0.99), &recorder.finish(60_000 * MS), demanded(0.99, 60 * second, second).unwrap())
     }

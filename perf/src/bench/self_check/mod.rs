@@ -15,18 +15,18 @@ use anyhow::{Context, ensure};
 use hdrhistogram::Histogram;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::child::Broker;
-use super::knobs::Knobs;
-use super::quantity::{Bytes, SizeRange, Span};
-use super::{disk, settle};
+use super::child::BrokerProcess;
+use super::load_options::LoadOptions;
+use super::quantity::{Bytes, DurationArg, SizeRange};
+use super::{disk, resolve};
+use crate::default_dirs;
 use crate::exit;
 use crate::load::cpus::usable_cpus;
-use crate::load::interval::Clock;
+use crate::load::interval::LatencyKind;
 use crate::load::plan::{Arrivals, Mode};
 use crate::load::{self, Outcome, Phase};
-use crate::places;
 use crate::report::units;
-use crate::scratch::Scratch;
+use crate::scratch::ScratchDir;
 use arithmetic::{Row, TOLERANCE, demanded, elsewhere_max_us};
 
 /// Intervals as tools that average have them.
@@ -52,12 +52,12 @@ pub struct SelfCheckArgs {
     pub rate: f64,
     /// How long to measure
     #[arg(long, value_name = "TIME", default_value = "30s")]
-    pub duration: Span,
+    pub duration: DurationArg,
     /// How long to pause the broker
     #[arg(long, value_name = "TIME", default_value = "1s")]
-    pub stop: Span,
+    pub stop: DurationArg,
     /// Directory for the broker's temporary data [default: same as `ringlog bench`]
-    #[arg(long, value_name = "DIR", default_value_os_t = places::data(), hide_default_value = true)]
+    #[arg(long, value_name = "DIR", default_value_os_t = default_dirs::data(), hide_default_value = true)]
     pub data: PathBuf,
     /// Print JSON instead of the table
     #[arg(long)]
@@ -66,7 +66,7 @@ pub struct SelfCheckArgs {
 
 /// What was found.
 #[derive(Debug, serde::Serialize)]
-struct Proof {
+struct SelfCheckResult {
     records_per_s: f64,
     window_s: f64,
     /// From the broker's standstill to SIGCONT, as it really was.
@@ -94,11 +94,11 @@ pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
                 "--stop {stop:?} is too short to affect {name} in a run of {window:?}; it must exceed \
                      {least:?}"
             );
-            return Err(exit::Usage::new(reason).into());
+            return Err(exit::UsageError::new(reason).into());
         }
     }
     if stop > window / 3 {
-        return Err(exit::Usage::new("--stop must be at most a third of --duration").into());
+        return Err(exit::UsageError::new("--stop must be at most a third of --duration").into());
     }
     let (outcome, stopped) = observe(args)?;
     if let Some(failure) = &outcome.failure {
@@ -112,8 +112,8 @@ pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
         .into_iter()
         .filter_map(|(name, q)| Some(Row::of((name, q), &outcome.measured, demanded(q, window, stopped)?)))
         .collect();
-    let response = outcome.measured.latency.of(Clock::Response);
-    let proof = Proof {
+    let response = outcome.measured.latency.of(LatencyKind::Response);
+    let proof = SelfCheckResult {
         records_per_s: args.rate,
         window_s: window.as_secs_f64(),
         stop_s: stopped.as_secs_f64(),
@@ -133,28 +133,29 @@ pub fn run(args: &SelfCheckArgs) -> anyhow::Result<u8> {
 
 /// The run, and how long the broker really stood still.
 fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
-    let knobs = Knobs {
+    let knobs = LoadOptions {
         mode: Some(Mode::Produce),
         rate: Some(args.rate),
         arrivals: Some(Arrivals::Fixed),
         duration: Some(args.duration),
-        warmup: Some(Span(Duration::from_secs(1))),
+        warmup: Some(DurationArg(Duration::from_secs(1))),
         record_size: Some(SizeRange { min: RECORD_BYTES, max: RECORD_BYTES }),
         batch_size: Some(Bytes(BATCH_BYTES)),
         partitions: Some(4),
         producers: Some(4),
-        ..Knobs::default()
+        ..LoadOptions::default()
     };
-    let mut plan = settle::settle(&knobs, &Knobs::default(), "ringlog-self-check".to_string()).plan;
+    let mut plan = resolve::settle(&knobs, &LoadOptions::default(), "ringlog-self-check".to_string()).plan;
     plan.interval = INTERVAL;
-    plan.check().map_err(exit::Usage::because)?;
+    plan.check().map_err(exit::UsageError::because)?;
     let cpus = usable_cpus();
     plan.core = cpus.get(1).copied();
     std::fs::create_dir_all(&args.data).with_context(|| format!("cannot create {}", args.data.display()))?;
-    let place = Scratch::new(&args.data, "self-check")?;
+    let place = ScratchDir::new(&args.data, "self-check")?;
     disk::check(place.path(), disk::disk_bytes(&plan, &[]))?;
     let core = cpus.first().copied().unwrap_or(0).to_string();
-    let broker = Broker::start(&place.path().join("data"), &core, &[], &place.path().join("broker.log"))?;
+    let broker =
+        BrokerProcess::start(&place.path().join("data"), &core, &[], &place.path().join("broker.log"))?;
     plan.brokers = vec![broker.address.clone()];
     let pid =
         i32::try_from(broker.pid()).ok().and_then(Pid::from_raw).context("invalid broker process ID")?;
@@ -203,7 +204,7 @@ fn stand_still(pid: Pid, length: Duration) -> anyhow::Result<Duration> {
     Ok(stopped)
 }
 
-fn print(proof: &Proof) {
+fn print(proof: &SelfCheckResult) {
     let ms = |us: f64| units::milliseconds((us * 1e3) as u64);
     println!(
         "pause   {:.3} s within {:.0} s at {} records/s, evenly spaced · {} samples",

@@ -5,13 +5,13 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use super::super::budget::Until;
+use super::super::budget::LoopLimit;
 use super::super::cores::Cores;
-use super::super::network::{End, Patience, Wait};
+use super::super::network::{SpinTimeout, TcpEndpoint, Wait};
 use super::super::sample::Sample;
 use super::{GROUP_BYTES_MAX, REPLY_BYTES};
 use crate::load::clock::now_ns;
-use crate::load::schedule::{Arrivals, Schedule, Shape};
+use crate::load::schedule::{Arrivals, Schedule, ScheduleSpec};
 
 /// Bytes on their way in a saturated echo: enough for two groups and both sockets.
 const WINDOW_BYTES: u64 = 4 << 20;
@@ -33,10 +33,10 @@ pub(super) fn one_at_a_time(
     time: Duration,
 ) -> io::Result<Sample> {
     let wait = if cores.are_two() { Wait::Spin } else { Wait::Block };
-    let mut end = End::new(stream, wait)?;
+    let mut end = TcpEndpoint::new(stream, wait)?;
     let (record, mut reply) = (vec![7; record_bytes], [0; REPLY_BYTES]);
     let mut sample = Sample::new();
-    let mut until = Until::starting_now(time, u64::MAX);
+    let mut until = LoopLimit::starting_now(time, u64::MAX);
     while !until.is_over(0) {
         let begun = Instant::now();
         end.write_all(&record)?;
@@ -57,7 +57,7 @@ fn is_no_news(error: &io::Error) -> bool {
 
 /// What is planned but not yet with the kernel, and what came back.
 #[derive(Debug)]
-struct Line {
+struct EchoConnection {
     stream: TcpStream,
     bytes: Vec<u8>,
     to_send: u64,
@@ -66,11 +66,11 @@ struct Line {
     partial: usize,
 }
 
-impl Line {
-    fn new(stream: TcpStream) -> io::Result<Line> {
+impl EchoConnection {
+    fn new(stream: TcpStream) -> io::Result<EchoConnection> {
         stream.set_nodelay(true)?;
         stream.set_nonblocking(true)?;
-        Ok(Line {
+        Ok(EchoConnection {
             stream,
             bytes: vec![7; GROUP_BYTES_MAX],
             to_send: 0,
@@ -116,12 +116,12 @@ pub(super) fn at_rate(
     time: Duration,
     bytes_max: u64,
 ) -> io::Result<Sample> {
-    let mut line = Line::new(stream)?;
+    let mut line = EchoConnection::new(stream)?;
     let begin = now_ns();
     let from = begin + WARM_UP.as_nanos() as u64;
     let end = from + time.as_nanos() as u64;
     // Two copies of one plan: what is to be sent next, and what is to be answered next.
-    let mut plan = Schedule::new(begin, Shape::steady(records_per_s, Arrivals::Poisson), SEED);
+    let mut plan = Schedule::new(begin, ScheduleSpec::steady(records_per_s, Arrivals::Poisson), SEED);
     let mut answers = plan.clone();
     let (mut planned, mut done) = (0_u64, 0_u64);
     let mut sample = Sample::new();
@@ -174,11 +174,11 @@ pub(super) fn saturating(
     time: Duration,
     bytes_max: u64,
 ) -> io::Result<Sample> {
-    let mut line = Line::new(stream)?;
+    let mut line = EchoConnection::new(stream)?;
     let window = (WINDOW_BYTES / record_bytes as u64).max(2);
     let (mut sent, mut sample) = (0_u64, Sample::new());
-    let mut until = Until::starting_now(time, bytes_max);
-    let mut patience = Patience::new();
+    let mut until = LoopLimit::starting_now(time, bytes_max);
+    let mut patience = SpinTimeout::new();
     let (mut over, mut finished) = (false, false);
     while !over || sample.operations < sent {
         while !over && sent - sample.operations < window {
@@ -195,7 +195,7 @@ pub(super) fn saturating(
             0 => patience.again()?,
             n => {
                 sample.count(n, n * record_bytes as u64);
-                patience = Patience::new();
+                patience = SpinTimeout::new();
             }
         }
     }

@@ -19,7 +19,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use super::aligned::{Aligned, BLOCK_BYTES};
+use super::aligned::{AlignedBuffer, BLOCK_BYTES};
 use super::cores::Cores;
 use super::network::{Wait, between};
 use super::sample::Sample;
@@ -39,19 +39,19 @@ pub(super) struct Journal {
 
 /// A journal with its place.
 #[derive(Debug)]
-struct Head<'a> {
+struct JournalCursor<'a> {
     journal: &'a Journal,
     at: u64,
 }
 
-impl Head<'_> {
-    fn new(journal: &Journal) -> Head<'_> {
+impl JournalCursor<'_> {
+    fn new(journal: &Journal) -> JournalCursor<'_> {
         assert!(journal.file_bytes >= GROUP_BYTES_MAX as u64, "a group fits");
-        Head { journal, at: 0 }
+        JournalCursor { journal, at: 0 }
     }
 
     /// Writes the first `len` bytes of `group`, padded to whole blocks, and flushes them.
-    fn append(&mut self, group: &Aligned, len: usize) -> io::Result<()> {
+    fn append(&mut self, group: &AlignedBuffer, len: usize) -> io::Result<()> {
         let len = len.next_multiple_of(BLOCK_BYTES);
         if self.at + len as u64 > self.journal.file_bytes {
             self.at = 0;
@@ -107,14 +107,14 @@ pub(super) fn echo(
 
 #[cfg(test)]
 mod tests {
-    use super::super::scratch::{Scratch, Space, on_a_disk};
+    use super::super::scratch::{FileAllocation, Scratch, on_a_disk};
     use super::*;
 
     /// Echoes into a small file below the build directory.
     fn short(record_bytes: usize, pace: Pace) -> Sample {
         let dir = on_a_disk();
         let mut scratch = Scratch::new(dir.path(), 4 << 20).expect("scratch space");
-        let file = scratch.open(Space::Recycled, false).expect("direct I/O");
+        let file = scratch.open(FileAllocation::Recycled, false).expect("direct I/O");
         let journal = Journal { file, file_bytes: scratch.file_bytes() };
         echo(&journal, record_bytes, pace, Cores::default(), Duration::from_millis(60), 1 << 30)
             .expect("an echo")

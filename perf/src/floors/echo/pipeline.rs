@@ -5,15 +5,15 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, channel, sync_channel};
 
-use super::super::aligned::Aligned;
-use super::{GROUP_BYTES_MAX, Head, Journal, REPLY_BYTES};
+use super::super::aligned::AlignedBuffer;
+use super::{GROUP_BYTES_MAX, Journal, JournalCursor, REPLY_BYTES};
 use crate::load::cpus::pin;
 
 /// One is received into, one is flushed, one is on its way between the two.
 const GROUPS: usize = 3;
 
 /// A group and the bytes of whole records in it.
-type Full = (Aligned, usize);
+type FilledBuffer = (AlignedBuffer, usize);
 
 /// Serves one connection until its client has finished.
 pub(super) fn serve(
@@ -25,15 +25,15 @@ pub(super) fn serve(
     stream.set_nodelay(true)?;
     let answers = stream.try_clone()?;
     // A rendezvous: a group is taken only by a flusher that has nothing to do.
-    let (full, to_flush) = sync_channel::<Full>(0);
+    let (full, to_flush) = sync_channel::<FilledBuffer>(0);
     let (back, free) = channel();
     for _ in 0..GROUPS {
-        back.send(Aligned::new(GROUP_BYTES_MAX)).expect("this side has both ends");
+        back.send(AlignedBuffer::new(GROUP_BYTES_MAX)).expect("this side has both ends");
     }
     std::thread::scope(|scope| {
         let flusher = scope.spawn(move || {
             pin(core);
-            let mut head = Head::new(journal);
+            let mut head = JournalCursor::new(journal);
             flush(&to_flush, &mut head, record_bytes, answers, |group| drop(back.send(group)))
         });
         let received = receive(stream, &full, &free, record_bytes);
@@ -44,11 +44,11 @@ pub(super) fn serve(
 }
 
 fn flush(
-    groups: &Receiver<Full>,
-    head: &mut Head<'_>,
+    groups: &Receiver<FilledBuffer>,
+    head: &mut JournalCursor<'_>,
     record_bytes: usize,
     mut answers: TcpStream,
-    give_back: impl Fn(Aligned),
+    give_back: impl Fn(AlignedBuffer),
 ) -> io::Result<()> {
     let replies = vec![1; GROUP_BYTES_MAX / record_bytes * REPLY_BYTES];
     for (group, len) in groups {
@@ -61,8 +61,8 @@ fn flush(
 
 fn receive(
     mut stream: TcpStream,
-    full: &SyncSender<Full>,
-    free: &Receiver<Aligned>,
+    full: &SyncSender<FilledBuffer>,
+    free: &Receiver<AlignedBuffer>,
     record_bytes: usize,
 ) -> io::Result<()> {
     let gone = || io::Error::from(io::ErrorKind::BrokenPipe);

@@ -4,15 +4,15 @@
 use std::io;
 use std::net::TcpStream;
 
-use super::super::aligned::Aligned;
-use super::super::network::{End, Wait};
-use super::{GROUP_BYTES_MAX, Head, Journal, REPLY_BYTES};
+use super::super::aligned::AlignedBuffer;
+use super::super::network::{TcpEndpoint, Wait};
+use super::{GROUP_BYTES_MAX, Journal, JournalCursor, REPLY_BYTES};
 
 /// Serves one connection until its client has finished.
 pub(super) fn serve(stream: TcpStream, wait: Wait, journal: &Journal, record_bytes: usize) -> io::Result<()> {
-    let mut end = End::new(stream, wait)?;
-    let mut head = Head::new(journal);
-    let mut group = Aligned::new(GROUP_BYTES_MAX);
+    let mut end = TcpEndpoint::new(stream, wait)?;
+    let mut head = JournalCursor::new(journal);
+    let mut group = AlignedBuffer::new(GROUP_BYTES_MAX);
     let replies = vec![1; GROUP_BYTES_MAX / record_bytes * REPLY_BYTES];
     let mut have = 0;
     loop {

@@ -8,7 +8,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use wire::{Segment, Writer};
 
-use super::answer::{Answered, answer};
+use super::handlers::{RequestOutcome, answer};
 use super::state::State;
 
 /// Receive buffer at first; it grows to the largest request.
@@ -69,11 +69,11 @@ impl Connection {
                 let answered = answer(&self.inbox[from..to], state, self.waits_until, out)
                     .map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))?;
                 match answered {
-                    Answered::Later(until) => {
+                    RequestOutcome::Later(until) => {
                         self.waits_until = Some(until);
                         return self.outbox.flush(&mut self.stream);
                     }
-                    Answered::Now(records) => {
+                    RequestOutcome::Now(records) => {
                         self.waits_until = None;
                         self.outbox.push(out, records);
                         self.start = to;

@@ -13,8 +13,8 @@
 //! - At most [`KEEP_BYTES_MAX`] is retained. The oldest batches are dropped, and fetching them returns an error.
 //! - The broker stops reading from a client that does not read its responses.
 
-mod answer;
 mod connection;
+mod handlers;
 mod state;
 
 use std::io;
@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 use rustix::thread::{CpuSet, sched_setaffinity};
 use wire::Writer;
 
-use super::poll::{Poll, Ready};
+use super::poll::{Poll, SocketEvent};
 use connection::Connection;
 use state::State;
 
@@ -133,7 +133,7 @@ struct Server {
 impl Server {
     fn run(mut self, shared: &Shared, spin: bool) -> io::Result<()> {
         let nap = if spin { Duration::ZERO } else { NAP };
-        let mut ready: Vec<Ready> = Vec::new();
+        let mut ready: Vec<SocketEvent> = Vec::new();
         while !shared.stop.load(Ordering::Acquire) {
             self.poll.within(nap, &mut ready)?;
             let before = self.state.appended();

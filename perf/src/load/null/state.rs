@@ -21,7 +21,7 @@ pub(super) struct State {
     pub(super) producers: i64,
     keep: bool,
     #[cfg(test)]
-    pub(super) plant: Option<super::tests::Plant>,
+    pub(super) plant: Option<super::tests::InjectedFault>,
     kept_bytes: u64,
     appended: u64,
 }
@@ -40,22 +40,22 @@ pub(super) struct Log {
     pub(super) start: i64,
     pub(super) end: i64,
     /// If batches are kept: they, in the order of offsets.
-    pub(super) batches: VecDeque<Stored>,
+    pub(super) batches: VecDeque<StoredBatch>,
 }
 
 /// A batch with its place.
 #[derive(Clone, Debug)]
-pub(super) struct Stored {
+pub(super) struct StoredBatch {
     pub(super) base: i64,
     pub(super) bytes: Bytes,
 }
 
-impl Stored {
+impl StoredBatch {
     /// Copies a batch and gives it its base offset.
-    pub(super) fn at(base: i64, batch: &[u8]) -> Stored {
+    pub(super) fn at(base: i64, batch: &[u8]) -> StoredBatch {
         let mut bytes = batch.to_vec();
         BatchHeader::peek_mut(&mut bytes).expect("a header").stamp(Offset(base), LeaderEpoch(0));
-        Stored { base, bytes: bytes.into() }
+        StoredBatch { base, bytes: bytes.into() }
     }
 
     fn last(&self) -> i64 {
@@ -115,7 +115,7 @@ impl State {
         log.end += i64::from(BatchHeader::peek(batch)?.record_count());
         self.appended += 1;
         if self.keep {
-            log.batches.push_back(Stored::at(base, batch));
+            log.batches.push_back(StoredBatch::at(base, batch));
             self.kept_bytes += batch.len() as u64;
             #[cfg(test)]
             if let Some(plant) = self.plant {

@@ -3,13 +3,13 @@
 use std::fmt::Write;
 
 use super::html::{escaped, figure};
-use crate::report::cluster::{Side, sentences};
-use crate::report::json::Document;
+use crate::report::cluster::{ReplicationRun, sentences};
+use crate::report::json::RunReport;
 use crate::report::quantile::LADDER;
 use crate::report::units;
 
 /// Nothing for a run on one broker whose partitions kept their leader.
-pub(super) fn cluster(document: &Document) -> String {
+pub(super) fn cluster(document: &RunReport) -> String {
     let said = sentences(document);
     if said.is_empty() {
         return String::new();
@@ -28,7 +28,7 @@ pub(super) fn cluster(document: &Document) -> String {
     format!("<section>\n<h2>Cluster</h2>\n<ul>{lines}</ul>\n{table}</section>\n")
 }
 
-fn row(name: &str, key: &str, side: &Side) -> String {
+fn row(name: &str, key: &str, side: &ReplicationRun) -> String {
     let mut out = format!("<tr><td class=\"op\">{name}</td>");
     let cell = |part: &str, us: f64| {
         let shown = units::milliseconds((us * 1e3).round() as u64);

@@ -7,11 +7,11 @@ use super::curve::{Series, percentile_curve};
 use super::facts::shortened;
 use super::heatmap::{HeatScale, heatmap};
 use super::html::{address, escaped, figure};
-use super::ratios::{Heads, Line};
+use super::ratios::{Line, TableHeadings};
 use super::timeline::{self, RunLine};
 use super::{facts, ratios, shell};
-use crate::compare::compared::{Compared, Says};
-use crate::compare::runs::Side;
+use crate::compare::metric_comparison::{MetricComparison, RatioKind};
+use crate::compare::runs::RunSet;
 use crate::compare::stats::Finding;
 use crate::compare::text;
 use crate::compare::verdict::{ComparisonDocument, SideDocument};
@@ -30,7 +30,7 @@ const LINE_SHOWN_MAX: usize = 300;
 const CLASSES: [&str; 2] = ["s3", "s1"];
 
 /// The whole page.
-pub(super) fn page(document: &ComparisonDocument, a: &Side, b: &Side, here: &Path) -> String {
+pub(super) fn page(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: &Path) -> String {
     let title = shortened(&format!("{} · comparison · ringlog", document.workload), 300);
     let first = &a.runs[0].document;
     shell::html(
@@ -123,7 +123,7 @@ fn verdict(document: &ComparisonDocument) -> String {
     if document.metrics.is_empty() {
         return String::new();
     }
-    let line = |(index, row): (usize, &Compared)| Line {
+    let line = |(index, row): (usize, &MetricComparison)| Line {
         at: format!("metrics.{index}"),
         name: row.label.clone(),
         cell: format!("<td>{}</td>", escaped(&row.label)),
@@ -132,7 +132,7 @@ fn verdict(document: &ComparisonDocument) -> String {
         more: String::new(),
     };
     let lines: Vec<Line> = document.metrics.iter().enumerate().map(line).collect();
-    let heads = Heads { name: "metric", sides: ["A", "B"], says: Says::Change, more: &[] };
+    let heads = TableHeadings { name: "metric", sides: ["A", "B"], says: RatioKind::Change, more: &[] };
     format!(
         "<section>\n<h2>Verdict</h2>\n<p class=\"lead\">Ratio of B to A: the median over all pairs \
          (dot), its 95 % confidence interval (line), each pair (tick) and the noise floor (shaded). \
@@ -145,7 +145,7 @@ fn verdict(document: &ComparisonDocument) -> String {
 }
 
 /// The operations that both sides have samples of.
-fn operations(a: &Side, b: &Side) -> Vec<(&'static str, SamplesOf)> {
+fn operations(a: &RunSet, b: &RunSet) -> Vec<(&'static str, SamplesOf)> {
     let both = |of: SamplesOf| of(&a.latency).is_some() && of(&b.latency).is_some();
     let found: Vec<_> = OPERATIONS[..3].iter().copied().filter(|(_, of)| both(*of)).collect();
     if found.is_empty() {
@@ -155,7 +155,7 @@ fn operations(a: &Side, b: &Side) -> Vec<(&'static str, SamplesOf)> {
     }
 }
 
-fn percentiles(a: &Side, b: &Side) -> String {
+fn percentiles(a: &RunSet, b: &RunSet) -> String {
     let mut figures = String::new();
     for (name, of) in operations(a, b) {
         let series =
@@ -175,7 +175,7 @@ fn percentiles(a: &Side, b: &Side) -> String {
     )
 }
 
-fn timelines(a: &Side, b: &Side) -> String {
+fn timelines(a: &RunSet, b: &RunSet) -> String {
     let lines = |value: fn(&crate::report::json::IntervalDocument) -> Option<f64>| -> Vec<RunLine> {
         [(a, "A", CLASSES[0]), (b, "B", CLASSES[1])]
             .into_iter()
@@ -208,7 +208,7 @@ fn timelines(a: &Side, b: &Side) -> String {
     )
 }
 
-fn heat(a: &Side, b: &Side) -> String {
+fn heat(a: &RunSet, b: &RunSet) -> String {
     let (cut_a, cut_b): (&[Interval], &[Interval]) = (&coarsened(&a.intervals), &coarsened(&b.intervals));
     let Some((name, of)) = operations(a, b).into_iter().next() else { return String::new() };
     let Some(scale) = HeatScale::of(&[cut_a, cut_b], of) else { return String::new() };
@@ -254,8 +254,8 @@ fn differences(document: &ComparisonDocument) -> String {
     )
 }
 
-fn reproduce(document: &ComparisonDocument, a: &Side, b: &Side, here: &Path) -> String {
-    let runs = |side: &Side| {
+fn reproduce(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: &Path) -> String {
+    let runs = |side: &RunSet| {
         let link = |(run, dir): (&Run, &PathBuf)| {
             let page = address(here, &dir.join("index.html"));
             format!("<a href=\"{page}\">{}</a>", escaped(&run.document.run_id))

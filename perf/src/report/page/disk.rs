@@ -4,17 +4,17 @@ use std::fmt::Write;
 
 use super::html::{escaped, figure};
 use super::spread::latency;
-use super::timeline::{self, Plain};
+use super::timeline::{self, TimeSeries};
 use crate::report::data::INTERVALS_MAX;
 use crate::report::disk::{DiskInterval, DiskUse, per_s};
-use crate::report::json::Document;
+use crate::report::json::RunReport;
 use crate::report::units;
 
 /// The stage of the broker whose time is that of a flush.
 const FLUSH: (&str, &str) = ("produce", "flush");
 
 /// The section; nothing when no disk was watched.
-pub(super) fn disk(document: &Document) -> String {
+pub(super) fn disk(document: &RunReport) -> String {
     let Some(disk) = &document.disk else { return String::new() };
     format!(
         "<section>\n<h2>Disk</h2>\n<p class=\"lead\">Kernel I/O counters for <code>{}</code> during the \
@@ -28,7 +28,7 @@ pub(super) fn disk(document: &Document) -> String {
 
 fn panels(intervals: &[DiskInterval]) -> String {
     let shown = &intervals[..intervals.len().min(INTERVALS_MAX)];
-    let line = |class, name, of: &dyn Fn(&DiskInterval) -> f64| Plain {
+    let line = |class, name, of: &dyn Fn(&DiskInterval) -> f64| TimeSeries {
         class,
         name,
         points: shown.iter().map(|i| (i.start_s + i.length_s / 2.0, of(i))).collect(),
@@ -52,7 +52,7 @@ fn panels(intervals: &[DiskInterval]) -> String {
         .collect()
 }
 
-fn table(document: &Document, disk: &DiskUse) -> String {
+fn table(document: &RunReport, disk: &DiskUse) -> String {
     let (work, s) = (&disk.total, disk.window_s);
     let bytes = |key: &str, bytes: u64| {
         let rate = units::significant(per_s(bytes, s) / 1e6);
@@ -118,7 +118,7 @@ fn table(document: &Document, disk: &DiskUse) -> String {
 }
 
 /// The flush stage of the broker's clocks, which has percentiles.
-fn seen_by_broker(document: &Document) -> String {
+fn seen_by_broker(document: &RunReport) -> String {
     let stages = document.broker.stages.as_ref().map_or(&[][..], |stages| &stages.time_us);
     let Some(index) = stages.iter().position(|time| (time.api.as_str(), time.stage.as_str()) == FLUSH) else {
         return "–".to_string();

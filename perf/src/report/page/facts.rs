@@ -6,7 +6,7 @@ use std::fmt::Write;
 use super::html::{escaped, figure};
 use crate::report::data::{LatencySet, MachineFingerprint, Origin, Setting};
 use crate::report::hlog::tagged;
-use crate::report::json::Document;
+use crate::report::json::RunReport;
 use crate::report::quantile::SAMPLES_BEYOND_MIN;
 use crate::report::units;
 
@@ -18,7 +18,7 @@ const VALUE_SHOWN_MAX: usize = 200;
 const COMMAND_SHOWN_MAX: usize = 4_000;
 
 /// Every setting in effect, those that somebody set in bold.
-pub(super) fn settings(document: &Document) -> String {
+pub(super) fn settings(document: &RunReport) -> String {
     if document.settings.is_empty() {
         return String::new();
     }
@@ -65,7 +65,7 @@ pub(super) fn shortened(value: &str, characters_max: usize) -> String {
 }
 
 /// Broker and machine, side by side.
-pub(super) fn machine(document: &Document) -> String {
+pub(super) fn machine(document: &RunReport) -> String {
     format!(
         "<section>\n<h2>Broker and machine</h2>\n<p class=\"lead\">Runs are comparable if they have the \
          same hardware id.</p>\n<div class=\"two\">{}{}</div>\n</section>\n",
@@ -82,7 +82,7 @@ pub(super) fn machine_table(machine: &MachineFingerprint) -> String {
     format!("<section>\n<h2>Machine</h2>\n{}\n</section>\n", fact_table(&machine_facts(machine)))
 }
 
-fn broker_facts(document: &Document) -> Vec<Fact> {
+fn broker_facts(document: &RunReport) -> Vec<Fact> {
     let broker = &document.broker;
     let mut facts = vec![
         ("Broker", escaped(&broker.name)),
@@ -161,7 +161,7 @@ fn fact_table(facts: &[Fact]) -> String {
 }
 
 /// The exact command and the raw files.
-pub(super) fn reproduce(document: &Document, latency: &LatencySet) -> String {
+pub(super) fn reproduce(document: &RunReport, latency: &LatencySet) -> String {
     let texts: Vec<String> = tagged(latency)
         .into_iter()
         .filter(|(_, histogram)| histogram.is_some_and(|histogram| !histogram.is_empty()))
@@ -195,7 +195,7 @@ pub(super) fn command(line: &str) -> String {
 }
 
 /// How each number was computed.
-pub(super) fn method(document: &Document) -> String {
+pub(super) fn method(document: &RunReport) -> String {
     let beyond = SAMPLES_BEYOND_MIN;
     let entries = [
         ("Response time", "Time from a record's scheduled send to its acknowledgement. It includes any wait to be sent, so \
@@ -240,7 +240,7 @@ pub(super) fn explained(title: &str, entries: &[(&str, String)]) -> String {
     format!("<section>\n<h2>{title}</h2>\n<dl class=\"how\">\n{entries}</dl>\n</section>\n")
 }
 
-fn durability_words(document: &Document) -> String {
+fn durability_words(document: &RunReport) -> String {
     use crate::report::data::DurabilityMode;
     let meaning = match document.durability.mode {
         DurabilityMode::Flushed { .. } => "records were flushed to disk before they were acknowledged.",
@@ -256,7 +256,7 @@ fn durability_words(document: &Document) -> String {
 }
 
 /// Names the run and the writer.
-pub(super) fn footer(document: &Document) -> String {
+pub(super) fn footer(document: &RunReport) -> String {
     format!(
         "<footer>Run {} · ringlog {} · schema {}</footer>\n",
         escaped(&document.run_id),

@@ -3,15 +3,15 @@
 use std::fmt::Write;
 
 use super::html::{escaped, figure};
-use crate::report::data::{Floor, FloorUnit, Floors, FloorsSource, Share};
-use crate::report::json::Document;
+use crate::report::data::{Floor, FloorRatio, FloorUnit, Floors, FloorsSource};
+use crate::report::json::RunReport;
 use crate::report::units;
 
 /// Rows of either table on the page.
 const ROWS_SHOWN_MAX: usize = 60;
 
 /// Shares first, then the floors themselves; nothing when none were measured.
-pub(super) fn floors(document: &Document) -> String {
+pub(super) fn floors(document: &RunReport) -> String {
     let Some(floors) = &document.floors else { return String::new() };
     format!(
         "<section>\n<h2>Hardware limits</h2>\n<p class=\"lead\">{}</p>\n{}{}</section>\n",
@@ -34,7 +34,7 @@ fn lead(floors: &Floors) -> String {
     )
 }
 
-fn shares(shares: &[Share]) -> String {
+fn shares(shares: &[FloorRatio]) -> String {
     if shares.is_empty() {
         return String::new();
     }

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use super::axis::Scale;
 use super::frame::{self, WIDTH};
 use super::html::{escaped, place};
-use crate::compare::compared::Says;
+use crate::compare::metric_comparison::RatioKind;
 use crate::compare::stats::Comparison;
 use crate::report::units;
 
@@ -40,7 +40,7 @@ pub(super) struct Ratio {
 }
 
 /// Draws the rows; nothing for no rows.
-pub(super) fn forest(rows: &[Ratio], says: Says) -> String {
+pub(super) fn forest(rows: &[Ratio], says: RatioKind) -> String {
     let name = says.head();
     if rows.is_empty() {
         return String::new();
@@ -77,7 +77,7 @@ pub(super) fn forest(rows: &[Ratio], says: Says) -> String {
     out
 }
 
-fn draw(out: &mut String, row: &Ratio, says: Says, across: Scale, y: f64) {
+fn draw(out: &mut String, row: &Ratio, says: RatioKind, across: Scale, y: f64) {
     let Ratio { class, comparison, .. } = row;
     if let Some(noise) = row.noise.filter(|noise| *noise > 0.0) {
         let (from, to) = (across.at(1.0 / (1.0 + noise)), across.at(1.0 + noise));
@@ -195,8 +195,8 @@ mod tests {
 
     #[test]
     fn too_few_pairs_are_hollow_and_have_no_interval() {
-        assert_eq!(forest(&[], Says::Change), "");
-        let drawn = forest(&[row(1.1, 4), row(1.2, 5)], Says::Change);
+        assert_eq!(forest(&[], RatioKind::Change), "");
+        let drawn = forest(&[row(1.1, 4), row(1.2, 5)], RatioKind::Change);
         assert_eq!(drawn.matches("class=\"hollow").count(), 1);
         assert_eq!(drawn.matches("class=\"line good\"").count(), 1);
         assert_eq!(drawn.matches("class=\"pair ").count(), 9);

@@ -6,10 +6,10 @@ use super::facts::{self, shortened, term};
 use super::html::{escaped, figure};
 use crate::report::calendar;
 use crate::report::data::{CheckVerdict, OTHERS_SHARE_MAX, Verdict};
-use crate::report::json::{Document, Percentiles, Rates};
+use crate::report::json::{Percentiles, Rates, RunReport};
 use crate::report::summary::repeated_reads_note;
 use crate::report::units;
-use crate::report::validity::{self, Rest};
+use crate::report::validity::{self, InvalidRunAdvice};
 
 /// Characters of the workload's name on the page.
 const TITLE_SHOWN_MAX: usize = 200;
@@ -19,7 +19,7 @@ const REASONS_SHOWN_MAX: usize = 20;
 const REASON_SHOWN_MAX: usize = 500;
 
 /// Title, verdict with its reasons, key figures.
-pub(super) fn header(document: &Document) -> String {
+pub(super) fn header(document: &RunReport) -> String {
     let mut out = String::new();
     let (class, word) = (badge_class(document.verdict), document.verdict.word());
     let partial = if document.partial { "<span class=\"badge warn\">PARTIAL</span>" } else { "" };
@@ -47,7 +47,7 @@ fn badge_class(verdict: Verdict) -> &'static str {
     if verdict == Verdict::Valid { "good" } else { "bad" }
 }
 
-fn load_words(document: &Document) -> String {
+fn load_words(document: &RunReport) -> String {
     let load = &document.load;
     format!(
         "{} · {} records in {} batches, {} · {} · {} · {}{}{}",
@@ -71,7 +71,7 @@ fn plural(count: u32, noun: &str) -> String {
     format!("{} {noun}{}", units::grouped(u64::from(count)), if count == 1 { "" } else { "s" })
 }
 
-fn verdict(out: &mut String, document: &Document) {
+fn verdict(out: &mut String, document: &RunReport) {
     let validity = &document.validity;
     let class = if document.verdict == Verdict::Valid { "" } else { " bad" };
     let _ = write!(out, "<div class=\"why{class}\">{} {}", plan_sentence(document), check_sentence(document));
@@ -109,7 +109,7 @@ fn verdict(out: &mut String, document: &Document) {
 }
 
 /// What an invalid run still tells, and what to do next.
-fn rest_of(out: &mut String, rest: &Rest) {
+fn rest_of(out: &mut String, rest: &InvalidRunAdvice) {
     out.push_str("<div class=\"rest\">");
     if !rest.holds.is_empty() {
         let holds: String = rest.holds.iter().map(|line| format!("<li>{}</li>", escaped(line))).collect();
@@ -122,7 +122,7 @@ fn rest_of(out: &mut String, rest: &Rest) {
     let _ = writeln!(out, "<div><h3>What to do next</h3><ul>{next}</ul></div></div>");
 }
 
-fn plan_sentence(document: &Document) -> String {
+fn plan_sentence(document: &RunReport) -> String {
     let validity = &document.validity;
     let late = figure("validity.late_share", validity.late_share, &share(validity.late_share));
     let achieved =
@@ -140,7 +140,7 @@ fn share(share: f64) -> String {
     format!("{:.2} %", share * 100.0)
 }
 
-fn check_sentence(document: &Document) -> String {
+fn check_sentence(document: &RunReport) -> String {
     let check = &document.check;
     let count = |key: &str, value: u64| figure(&format!("check.{key}"), value, &units::grouped(value));
     match check.verdict {
@@ -180,7 +180,7 @@ type LatencyTile = (&'static str, &'static str, fn(&Percentiles) -> Option<f64>)
 const LATENCY_TILES: [LatencyTile; 3] =
     [("p50", "p50", |p| p.p50), ("p99", "p99", |p| p.p99), ("p99.9", "p999", |p| p.p999)];
 
-fn tiles(out: &mut String, document: &Document) {
+fn tiles(out: &mut String, document: &RunReport) {
     out.push_str("<dl class=\"tiles\">\n");
     rate_tile(out, "Throughput in", "throughput", Some(&document.throughput));
     let response = document.produce.response_us.as_ref();

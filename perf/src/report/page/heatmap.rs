@@ -11,7 +11,7 @@ use super::html::place;
 use super::marks;
 use super::timeline::time_scale;
 use crate::report::data::{Interval, SamplesOf};
-use crate::report::stages::Mark;
+use crate::report::stages::BrokerEvent;
 use crate::report::units;
 
 const HEIGHT: f64 = 356.0;
@@ -45,7 +45,7 @@ impl HeatScale {
 /// Draws the map of one operation.
 pub(super) fn heatmap(
     intervals: &[Interval],
-    marks: &[Mark],
+    marks: &[BrokerEvent],
     name: &str,
     of: SamplesOf,
     scale: HeatScale,

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use super::axis::Scale;
 use super::frame::{Band, LEFT, RIGHT};
 use super::html::{escaped, place};
-use crate::report::stages::{Mark, MarkKind};
+use crate::report::stages::{BrokerEvent, BrokerEventKind};
 use crate::report::units;
 
 /// From the lower edge of the plot area to the first row: the numbers of the time axis stand between.
@@ -19,12 +19,12 @@ const WIDTH_MIN: f64 = 3.0;
 const LINES_MAX: usize = 12;
 
 /// The kinds that there are marks of.
-fn kinds(marks: &[Mark]) -> impl Iterator<Item = MarkKind> {
-    MarkKind::ALL.into_iter().filter(|kind| marks.iter().any(|mark| mark.kind == *kind))
+fn kinds(marks: &[BrokerEvent]) -> impl Iterator<Item = BrokerEventKind> {
+    BrokerEventKind::ALL.into_iter().filter(|kind| marks.iter().any(|mark| mark.kind == *kind))
 }
 
 /// How much higher a drawing becomes.
-pub(super) fn height(marks: &[Mark]) -> f64 {
+pub(super) fn height(marks: &[BrokerEvent]) -> f64 {
     match kinds(marks).count() {
         0 => 0.0,
         rows => rows as f64 * ROW + 12.0,
@@ -32,10 +32,10 @@ pub(super) fn height(marks: &[Mark]) -> f64 {
 }
 
 /// Draws the rows below the plot area and the lines in it.
-pub(super) fn draw(out: &mut String, marks: &[Mark], across: Scale, band: Band) {
+pub(super) fn draw(out: &mut String, marks: &[BrokerEvent], across: Scale, band: Band) {
     for (row, kind) in kinds(marks).enumerate() {
         let of = || marks.iter().filter(|mark| mark.kind == kind);
-        let class = if kind == MarkKind::SlowFlush { "slow" } else { "work" };
+        let class = if kind == BrokerEventKind::SlowFlush { "slow" } else { "work" };
         let most = of().map(|mark| mark.count).max().unwrap_or(1) as f64;
         let middle = band.bottom + BELOW + row as f64 * ROW + ROW / 2.0;
         let _ = write!(out, r#"<path class="grid" d="M{LEFT} {0}H{RIGHT}"/>"#, place(middle));
@@ -77,9 +77,11 @@ mod tests {
 
     #[test]
     fn each_kind_has_a_row_and_rare_ones_a_line() {
-        let mark = |kind, second: u32| Mark { kind, start_s: f64::from(second), length_s: 1.0, count: 2 };
-        let mut marks: Vec<Mark> = (0..30).map(|second| mark(MarkKind::SegmentRolled, second)).collect();
-        marks.push(mark(MarkKind::SlowFlush, 7));
+        let mark =
+            |kind, second: u32| BrokerEvent { kind, start_s: f64::from(second), length_s: 1.0, count: 2 };
+        let mut marks: Vec<BrokerEvent> =
+            (0..30).map(|second| mark(BrokerEventKind::SegmentRolled, second)).collect();
+        marks.push(mark(BrokerEventKind::SlowFlush, 7));
         let mut out = String::new();
         draw(&mut out, &marks, Scale::linear((0.0, 30.0), (LEFT, RIGHT)), Band { top: 10.0, bottom: 90.0 });
         assert_eq!((out.matches("<rect").count(), out.matches("<text").count()), (31, 2));

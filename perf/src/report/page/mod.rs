@@ -47,7 +47,7 @@ mod warm;
 
 use std::path::Path;
 
-use crate::compare::runs::Side;
+use crate::compare::runs::RunSet;
 use crate::compare::verdict::ComparisonDocument;
 use crate::report::Run;
 use crate::report::curve::CurveDocument;
@@ -60,7 +60,7 @@ pub fn page(run: &Run) -> String {
 }
 
 /// The page of a comparison that will lie in the folder `here`, from where it links to the runs.
-pub fn comparison(document: &ComparisonDocument, a: &Side, b: &Side, here: &Path) -> String {
+pub fn comparison(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: &Path) -> String {
     comparison::page(document, a, b, here)
 }
 
@@ -70,6 +70,6 @@ pub fn curve(document: &CurveDocument) -> String {
 }
 
 /// The page of two brokers in turns; samples come from the slots' folders below `dir`.
-pub fn versus(document: &crate::versus::Document, dir: &Path) -> String {
+pub fn versus(document: &crate::versus::VersusReport, dir: &Path) -> String {
     versus::page(document, dir)
 }

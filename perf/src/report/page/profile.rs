@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::facts::shortened;
 use super::html::{escaped, figure};
-use crate::report::json::Document;
+use crate::report::json::RunReport;
 use crate::report::profile::HOT_MAX;
 use crate::report::units;
 
@@ -12,7 +12,7 @@ use crate::report::units;
 const SYMBOL_SHOWN_MAX: usize = 120;
 
 /// The section; nothing without a profile.
-pub(super) fn profile(document: &Document) -> String {
+pub(super) fn profile(document: &RunReport) -> String {
     let Some(profile) = &document.profile else { return String::new() };
     let largest = profile.hot.first().map_or(1.0, |hot| hot.share).max(1e-9);
     let mut rows = String::new();

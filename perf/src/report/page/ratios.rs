@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::forest::{Ratio, forest};
 use super::html::{escaped, figure};
-use crate::compare::compared::{Compared, Says};
+use crate::compare::metric_comparison::{MetricComparison, RatioKind};
 use crate::compare::stats::Finding;
 use crate::report::units;
 
@@ -18,7 +18,7 @@ pub(super) struct Line {
     /// Its first cell, as HTML.
     pub(super) cell: String,
     /// The figure, or why there is none.
-    pub(super) compared: Result<Compared, String>,
+    pub(super) compared: Result<MetricComparison, String>,
     /// What stands below the figure of each side.
     pub(super) below: [String; 2],
     /// More cells, as HTML.
@@ -27,13 +27,13 @@ pub(super) struct Line {
 
 /// What all lines share.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Heads<'a> {
+pub(super) struct TableHeadings<'a> {
     /// Of the first column.
     pub(super) name: &'a str,
     /// What people call the sides.
     pub(super) sides: [&'a str; 2],
     /// What the ratios say.
-    pub(super) says: Says,
+    pub(super) says: RatioKind,
     /// Of more columns.
     pub(super) more: &'a [&'a str],
 }
@@ -48,7 +48,7 @@ pub(super) fn class(finding: Finding) -> &'static str {
 }
 
 /// The ratios that there are, drawn; nothing for none.
-pub(super) fn drawing(lines: &[Line], says: Says) -> String {
+pub(super) fn drawing(lines: &[Line], says: RatioKind) -> String {
     let drawn = |line: &Line| {
         let row = line.compared.as_ref().ok().filter(|row| row.comparison.pairs > 0)?;
         Some(Ratio {
@@ -64,10 +64,10 @@ pub(super) fn drawing(lines: &[Line], says: Says) -> String {
 }
 
 /// The table.
-pub(super) fn table(lines: &[Line], heads: Heads<'_>) -> String {
+pub(super) fn table(lines: &[Line], heads: TableHeadings<'_>) -> String {
     let [a, b] = heads.sides.map(escaped);
     // Of another broker nobody measured the machine's noise.
-    let noise = if heads.says == Says::Change { "<th class=\"num\">noise floor</th>" } else { "" };
+    let noise = if heads.says == RatioKind::Change { "<th class=\"num\">noise floor</th>" } else { "" };
     let more: String = heads.more.iter().map(|head| format!("<th>{head}</th>")).collect();
     let rows: String = lines.iter().map(|line| row(line, heads.says)).collect();
     format!(
@@ -79,7 +79,7 @@ pub(super) fn table(lines: &[Line], heads: Heads<'_>) -> String {
     )
 }
 
-fn row(line: &Line, says: Says) -> String {
+fn row(line: &Line, says: RatioKind) -> String {
     let Line { cell, more, .. } = line;
     let row = match &line.compared {
         Ok(row) => row,
@@ -88,8 +88,8 @@ fn row(line: &Line, says: Says) -> String {
         }
     };
     let (sides, ratio) = match says {
-        Says::Change => (["a", "b"], ""),
-        Says::TimesBetter => (["ours", "theirs"], "times_better."),
+        RatioKind::Change => (["a", "b"], ""),
+        RatioKind::TimesBetter => (["ours", "theirs"], "times_better."),
     };
     let seen = &row.comparison;
     let ratio =
@@ -107,7 +107,7 @@ fn row(line: &Line, says: Says) -> String {
         "–".to_string()
     };
     let _ = write!(out, "<td class=\"num\">{median}</td><td class=\"num\">{interval}</td>");
-    if says == Says::Change {
+    if says == RatioKind::Change {
         let noise = row.noise_floor.map_or_else(
             || "not known".to_string(),
             |floor| {

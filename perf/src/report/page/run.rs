@@ -9,9 +9,9 @@ use super::{cluster, disk, facts, floors, header, profile, shell, stages, timeli
 use crate::load::interval::coarsened;
 use crate::report::Run;
 use crate::report::data::{Interval, LatencySet, SamplesOf};
-use crate::report::json::{Document, Percentiles};
+use crate::report::json::{Percentiles, RunReport};
 use crate::report::quantile::LADDER;
-use crate::report::stages::Mark;
+use crate::report::stages::BrokerEvent;
 use crate::report::units;
 
 /// One latency question: its place in the document, its colour and its words.
@@ -20,7 +20,7 @@ struct Operation {
     class: &'static str,
     name: &'static str,
     meaning: &'static str,
-    figures: fn(&Document) -> Option<&Percentiles>,
+    figures: fn(&RunReport) -> Option<&Percentiles>,
     samples: SamplesOf,
 }
 
@@ -62,7 +62,7 @@ const FETCH: [Operation; 1] = [Operation {
 }];
 
 /// The operations that this run shows.
-fn operations(document: &Document) -> &'static [Operation] {
+fn operations(document: &RunReport) -> &'static [Operation] {
     if OPERATIONS.iter().any(|operation| (operation.figures)(document).is_some()) {
         &OPERATIONS
     } else {
@@ -71,7 +71,7 @@ fn operations(document: &Document) -> &'static [Operation] {
 }
 
 /// Those that are drawn over time: service time follows response time closely enough.
-fn over_time(document: &Document) -> impl Iterator<Item = &'static Operation> {
+fn over_time(document: &RunReport) -> impl Iterator<Item = &'static Operation> {
     const ORDER: [&str; 3] = ["produce.response_us", "end_to_end_us", "fetch_us"];
     ORDER.iter().filter_map(|key| operations(document).iter().find(|operation| operation.key == *key))
 }
@@ -105,7 +105,7 @@ pub(super) fn page(run: &Run) -> String {
     )
 }
 
-fn percentiles(latency: &LatencySet, document: &Document) -> String {
+fn percentiles(latency: &LatencySet, document: &RunReport) -> String {
     let mut rows = String::new();
     let mut series = Vec::new();
     for operation in operations(document) {
@@ -157,7 +157,7 @@ fn milliseconds(operation: &str, key: &str, us: f64) -> String {
     figure(&format!("{operation}.{key}"), us, &units::milliseconds((us * 1e3).round() as u64))
 }
 
-fn timelines(intervals: &[Interval], document: &Document) -> String {
+fn timelines(intervals: &[Interval], document: &RunReport) -> String {
     let Some(first) = intervals.first() else { return String::new() };
     let samples: Vec<SamplesOf> = over_time(document).map(|operation| operation.samples).collect();
     let range = timeline::latency_range(intervals, &samples);
@@ -190,7 +190,7 @@ fn timelines(intervals: &[Interval], document: &Document) -> String {
 }
 
 /// What the broker did when, as far as it was seen.
-fn marks(document: &Document) -> &[Mark] {
+fn marks(document: &RunReport) -> &[BrokerEvent] {
     document.broker.stages.as_ref().map_or(&[], |stages| &stages.marks)
 }
 
@@ -198,7 +198,7 @@ fn interval_words(seconds: u64) -> String {
     if seconds <= 1 { "second".to_string() } else { format!("{seconds} seconds") }
 }
 
-fn heat(intervals: &[Interval], document: &Document) -> String {
+fn heat(intervals: &[Interval], document: &RunReport) -> String {
     let maps: String = over_time(document)
         .filter_map(|operation| {
             let scale = HeatScale::of(&[intervals], operation.samples)?;

@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use super::html::{escaped, figure};
 use super::spread::{Spread, latency, spreads};
-use crate::report::json::{Document, Percentiles};
+use crate::report::json::{Percentiles, RunReport};
 use crate::report::stages::{BrokerStages, StageTime};
 use crate::report::units;
 
@@ -15,7 +15,7 @@ const STAGES_SHOWN_MAX: usize = 40;
 const CORES_SHOWN_MAX: usize = 128;
 
 /// Both sections; nothing when the broker's clocks were not seen.
-pub(super) fn stages(document: &Document) -> String {
+pub(super) fn stages(document: &RunReport) -> String {
     let Some(stages) = &document.broker.stages else { return String::new() };
     format!("{}{}", times(stages), cores(stages))
 }

@@ -12,7 +12,7 @@ use super::marks;
 use crate::report::data::{INTERVALS_MAX, Interval, SamplesOf};
 use crate::report::json::IntervalDocument;
 use crate::report::quantile::{P50, P99, carried_ns, is_carried, value_ns};
-use crate::report::stages::Mark;
+use crate::report::stages::BrokerEvent;
 use crate::report::units;
 
 /// The time axis of the run in seconds.
@@ -85,7 +85,7 @@ pub(super) fn latency(
     name: &str,
     range: (f64, f64),
     of: SamplesOf,
-    marks: &[Mark],
+    marks: &[BrokerEvent],
 ) -> String {
     const HEIGHT: f64 = 270.0;
     const BAND: Band = Band { top: 34.0, bottom: 228.0 };
@@ -178,7 +178,7 @@ impl RunLine {
 
 /// One line of a plain panel.
 #[derive(Debug, Clone)]
-pub(super) struct Plain {
+pub(super) struct TimeSeries {
     /// Class of the style sheet.
     pub(super) class: &'static str,
     /// Words at its end.
@@ -189,10 +189,10 @@ pub(super) struct Plain {
 
 /// Several figures of one unit over time, from zero, in a low panel; nothing when all of them are nothing. A line that is
 /// always zero is left out. The time axis ends at `end` seconds, as those of the other panels do.
-pub(super) fn plain(name: &str, lines: &[Plain], end: f64) -> String {
+pub(super) fn plain(name: &str, lines: &[TimeSeries], end: f64) -> String {
     const HEIGHT: f64 = 176.0;
     const BAND: Band = Band { top: 34.0, bottom: 148.0 };
-    let drawn: Vec<&Plain> = lines
+    let drawn: Vec<&TimeSeries> = lines
         .iter()
         .filter(|l| l.points.len() > 1 && l.points.iter().any(|(_, value)| *value > 0.0))
         .collect();

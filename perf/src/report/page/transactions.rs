@@ -1,12 +1,12 @@
 //! What commits cost.
 
 use super::html::{escaped, figure};
-use crate::report::json::{Document, Percentiles};
+use crate::report::json::{Percentiles, RunReport};
 use crate::report::quantile::LADDER;
 use crate::report::units;
 
 /// Nothing for a run without transactions.
-pub(super) fn transactions(document: &Document) -> String {
+pub(super) fn transactions(document: &RunReport) -> String {
     let Some(transactions) = &document.transactions else { return String::new() };
     let heads: String = LADDER.iter().map(|rung| format!("<th class=\"num\">{}</th>", rung.label)).collect();
     format!(

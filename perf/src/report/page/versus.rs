@@ -5,11 +5,11 @@ use std::path::Path;
 
 use super::facts::{self, shortened};
 use super::html::{escaped, figure};
-use super::ratios::{self, Heads, Line};
+use super::ratios::{self, Line, TableHeadings};
 use super::{PAGE_BYTES_MAX, shell, versus_row};
-use crate::compare::compared::Says;
+use crate::compare::metric_comparison::RatioKind;
 use crate::report::{calendar, units};
-use crate::versus::document::{Document, GoalDocument, GoalVerdict, Side, SideDocument};
+use crate::versus::document::{GoalDocument, GoalVerdict, Side, SideDocument, VersusReport};
 
 /// Rows on the page.
 const ROWS_SHOWN_MAX: usize = 60;
@@ -23,7 +23,7 @@ const DRAWN_BYTES_MAX: usize = PAGE_BYTES_MAX / 2;
 const ROWS_BYTES_MAX: usize = PAGE_BYTES_MAX * 3 / 4;
 
 /// The whole page. Samples come from the slots' folders below `dir`; one that cannot be read is named.
-pub(super) fn page(document: &Document, dir: &Path) -> String {
+pub(super) fn page(document: &VersusReport, dir: &Path) -> String {
     let mut sections = vec![header(document), overview(document)];
     let mut bytes = 0;
     let mut shown = 0;
@@ -68,7 +68,7 @@ pub(super) fn page(document: &Document, dir: &Path) -> String {
     shell::html(&format!("{} · ringlog versus", names(document)), &sections)
 }
 
-fn names(document: &Document) -> String {
+fn names(document: &VersusReport) -> String {
     shortened(&document.names().join(" and "), LINE_SHOWN_MAX)
 }
 
@@ -79,7 +79,7 @@ pub(super) fn class(side: Side) -> &'static str {
     }
 }
 
-fn header(document: &Document) -> String {
+fn header(document: &VersusReport) -> String {
     let goals = || document.rows.iter().flat_map(|row| &row.goals);
     let count = |verdict| goals().filter(|goal| goal.verdict == verdict && !goal.in_doubt).count();
     let (reached, missed) = (count(GoalVerdict::Reached), count(GoalVerdict::Missed));
@@ -100,7 +100,7 @@ fn header(document: &Document) -> String {
     )
 }
 
-fn overview(document: &Document) -> String {
+fn overview(document: &VersusReport) -> String {
     let lines = document.rows.iter().enumerate().take(ROWS_SHOWN_MAX).map(|(index, row)| {
         let label = row.results.first().map(|result| escaped(&result.label)).unwrap_or_default();
         let mode = |side: Option<&SideDocument>| {
@@ -121,8 +121,12 @@ fn overview(document: &Document) -> String {
         }
     });
     let lines: Vec<Line> = lines.collect();
-    let heads =
-        Heads { name: "row", sides: ["Ringlog", "baseline"], says: Says::TimesBetter, more: &["goal"] };
+    let heads = TableHeadings {
+        name: "row",
+        sides: ["Ringlog", "baseline"],
+        says: RatioKind::TimesBetter,
+        more: &["goal"],
+    };
     format!(
         "<section>\n<h2>How many times better</h2>\n<p class=\"lead\">The main metric of each row, as \
          the median ratio over its pairs with a 95 % confidence interval. ×2 means twice the throughput \
@@ -143,7 +147,7 @@ pub(super) fn chip(goal: &GoalDocument) -> String {
     format!("<span class=\"goal {class}\">{}</span> ", goal.word())
 }
 
-fn brokers(document: &Document) -> String {
+fn brokers(document: &VersusReport) -> String {
     let mut rows = String::new();
     for (index, broker) in document.brokers.iter().enumerate().take(4) {
         let runs: Vec<String> =
@@ -174,7 +178,7 @@ fn brokers(document: &Document) -> String {
     )
 }
 
-fn method(document: &Document) -> String {
+fn method(document: &VersusReport) -> String {
     let rule = &document.rule;
     let mut entries = vec![
         ("Interleaving", "Runs alternate in the order A B B A. The idle broker is paused with SIGSTOP and has no clients. \

@@ -6,11 +6,11 @@ use std::path::Path;
 use super::curve::{Series, percentile_curve};
 use super::facts::{self, shortened};
 use super::html::{address, escaped, figure};
-use super::ratios::{self, Heads, Line};
+use super::ratios::{self, Line, TableHeadings};
 use super::slots::{Slot, slots};
 use super::versus::{LINE_SHOWN_MAX, LINES_SHOWN_MAX, chip, class};
 use super::warm::{WarmUp, windows};
-use crate::compare::compared::{Compared, Says};
+use crate::compare::metric_comparison::{MetricComparison, RatioKind};
 use crate::report::data::{LatencySet, OPERATIONS};
 use crate::report::{run, units};
 use crate::versus::document::{ResultDocument, RowDocument, Side, SlotDocument};
@@ -78,7 +78,7 @@ fn results(out: &mut String, row: &RowDocument, index: usize) {
         return;
     }
     let free = !row.unpinned.is_empty();
-    let line = |((which, result), compared): ((usize, &ResultDocument), Compared)| Line {
+    let line = |((which, result), compared): ((usize, &ResultDocument), MetricComparison)| Line {
         at: format!("rows.{index}.results.{which}"),
         name: result.label.clone(),
         cell: format!("<td>{}</td>", escaped(&shortened(&result.label, LINE_SHOWN_MAX))),
@@ -88,11 +88,12 @@ fn results(out: &mut String, row: &RowDocument, index: usize) {
     };
     let lines = row.results.iter().enumerate().zip(row.compared()).take(LINES_SHOWN_MAX).map(line);
     let more: &[&str] = if free { &["unpinned, one run each"] } else { &[] };
-    let heads = Heads { name: "metric", sides: ["Ringlog", "baseline"], says: Says::TimesBetter, more };
+    let heads =
+        TableHeadings { name: "metric", sides: ["Ringlog", "baseline"], says: RatioKind::TimesBetter, more };
     out.push_str(&ratios::table(&lines.collect::<Vec<_>>(), heads));
 }
 
-fn unpinned(row: &RowDocument, index: usize, compared: &Compared) -> String {
+fn unpinned(row: &RowDocument, index: usize, compared: &MetricComparison) -> String {
     let of = |side| match row.unpinned_value(side, &compared.metric) {
         None => compared.shown(None),
         Some((slot, value)) => {

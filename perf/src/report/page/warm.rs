@@ -5,7 +5,7 @@ use std::fmt::Write;
 use super::axis::{Scale, linear_ticks};
 use super::frame::{self, Band, EndLabel, LEFT, RIGHT};
 use crate::report::data::{WarmEnd, WarmUpFacts};
-use crate::report::json::Document;
+use crate::report::json::RunReport;
 use crate::report::units;
 
 const HEIGHT: f64 = 220.0;
@@ -25,7 +25,7 @@ pub(super) struct WarmUp<'a> {
 }
 
 /// The section of a run; nothing when no rule ended its warm-up.
-pub(super) fn warm_up(document: &Document) -> String {
+pub(super) fn warm_up(document: &RunReport) -> String {
     let Some(facts) = document.warm_up.as_ref().filter(|facts| !facts.windows.is_empty()) else {
         return String::new();
     };

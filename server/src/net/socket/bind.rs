@@ -14,11 +14,11 @@ const PORT_RETRY: Duration = Duration::from_millis(20);
 
 /// A bound socket that does not listen yet. One per core and listener.
 #[derive(Debug)]
-pub struct Door {
+pub struct BoundSocket {
     socket: Socket,
 }
 
-impl Door {
+impl BoundSocket {
     /// The socket itself, for who listens on it.
     pub(super) fn into_socket(self) -> Socket {
         self.socket
@@ -30,7 +30,7 @@ impl Door {
 ///
 /// # Errors
 /// The address cannot be bound, or somebody else listens there.
-pub fn bind(addr: SocketAddr, cores: usize) -> std::io::Result<(SocketAddr, Vec<Door>)> {
+pub fn bind(addr: SocketAddr, cores: usize) -> std::io::Result<(SocketAddr, Vec<BoundSocket>)> {
     let mut tries = PORT_PATIENCE.as_millis() / PORT_RETRY.as_millis();
     while let Err(e) = probe(addr) {
         if e.kind() != std::io::ErrorKind::AddrInUse || tries == 0 {
@@ -46,7 +46,7 @@ pub fn bind(addr: SocketAddr, cores: usize) -> std::io::Result<(SocketAddr, Vec<
         socket.set_reuse_port(true)?;
         socket.bind(&SockAddr::from(addr))?;
         addr = socket.local_addr()?.as_socket().expect("an IP socket has an IP address");
-        doors.push(Door { socket });
+        doors.push(BoundSocket { socket });
     }
     Ok((addr, doors))
 }

@@ -12,8 +12,8 @@
 //! each rule against every implementation, so the I/O backend can be replaced. The admin endpoint uses blocking `std`
 //! sockets on its own thread instead, because it must respond even when a core is stuck.
 
+mod any_socket;
 mod bind;
-mod either;
 mod on_glommio;
 mod ring;
 mod tls;
@@ -22,8 +22,8 @@ use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
 
-pub use bind::{Door, bind, every_interface};
-pub use either::AnySocket;
+pub use any_socket::AnySocket;
+pub use bind::{BoundSocket, bind, every_interface};
 pub use ring::{RingListener, RingSocket};
 pub use tls::TlsSocket;
 
@@ -37,7 +37,7 @@ pub trait Listener: Sized + 'static {
     ///
     /// # Errors
     /// The kernel's.
-    fn listen(door: Door, backlog: i32) -> io::Result<Self>;
+    fn listen(door: BoundSocket, backlog: i32) -> io::Result<Self>;
 
     /// The next connection, in the order in which they came, and who it is. It sends without delay, the kernel notices a
     /// peer that is gone without a word, and no child process inherits it.

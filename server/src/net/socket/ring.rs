@@ -11,7 +11,7 @@ use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, SocketFla
 use socket2::{Domain, Protocol, Type};
 use store::runtime::{Readiness, RingKind, ring_kind};
 
-use super::{Door, Listener, Socket, on_glommio};
+use super::{BoundSocket, Listener, Socket, on_glommio};
 
 /// A listening socket.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ fn poll_call<T>(
 impl Listener for RingListener {
     type Socket = RingSocket;
 
-    fn listen(door: Door, backlog: i32) -> io::Result<RingListener> {
+    fn listen(door: BoundSocket, backlog: i32) -> io::Result<RingListener> {
         let socket = door.into_socket();
         socket.listen(backlog)?;
         if ring_kind() == RingKind::Glommio {

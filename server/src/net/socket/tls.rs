@@ -11,7 +11,7 @@ use auth::rustls::pki_types::CertificateDer;
 
 use super::{RingSocket, Socket};
 use crate::runtime::{MovingSocket, begin_work, fair};
-use crate::tls::Session;
+use crate::tls::TlsSession;
 
 thread_local! {
     /// Handshakes take turns: however many there are, a request of another client waits for one signature at a time.
@@ -23,7 +23,7 @@ thread_local! {
 pub struct TlsSocket {
     under: RingSocket,
     /// `None` once it went to another core.
-    session: RefCell<Option<Box<Session>>>,
+    session: RefCell<Option<Box<TlsSession>>>,
 }
 
 /// A poll as a call that never waits.
@@ -45,11 +45,11 @@ fn polled<T>(done: io::Result<T>) -> Poll<io::Result<T>> {
 impl TlsSocket {
     /// One over a plain connection.
     #[must_use]
-    pub fn new(under: RingSocket, session: Session) -> TlsSocket {
+    pub fn new(under: RingSocket, session: TlsSession) -> TlsSocket {
         TlsSocket { under, session: RefCell::new(Some(Box::new(session))) }
     }
 
-    fn with<T>(&self, act: impl FnOnce(&mut Session) -> io::Result<T>) -> io::Result<T> {
+    fn with<T>(&self, act: impl FnOnce(&mut TlsSession) -> io::Result<T>) -> io::Result<T> {
         match &mut *self.session.borrow_mut() {
             Some(session) => act(session),
             None => Err(ErrorKind::NotConnected.into()),

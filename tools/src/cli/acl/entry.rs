@@ -8,13 +8,13 @@ pub(super) const DENY: i8 = 2;
 pub(super) const ALLOW: i8 = 3;
 
 /// Kafka's words in the order of their numbers, from [`ANY`] on.
-pub(super) struct Words(&'static [&'static str]);
+pub(super) struct CodeNames(&'static [&'static str]);
 
-const RESOURCES: Words =
-    Words(&["ANY", "TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN", "USER"]);
-const PERMISSIONS: Words = Words(&["ANY", "DENY", "ALLOW"]);
-pub(super) const PATTERNS: Words = Words(&["ANY", "MATCH", "LITERAL", "PREFIXED"]);
-pub(super) const OPERATIONS: Words = Words(&[
+const RESOURCES: CodeNames =
+    CodeNames(&["ANY", "TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN", "USER"]);
+const PERMISSIONS: CodeNames = CodeNames(&["ANY", "DENY", "ALLOW"]);
+pub(super) const PATTERNS: CodeNames = CodeNames(&["ANY", "MATCH", "LITERAL", "PREFIXED"]);
+pub(super) const OPERATIONS: CodeNames = CodeNames(&[
     "ANY",
     "ALL",
     "READ",
@@ -32,7 +32,7 @@ pub(super) const OPERATIONS: Words = Words(&[
     "TWO_PHASE_COMMIT",
 ]);
 
-impl Words {
+impl CodeNames {
     /// The number of `DescribeConfigs`, `describe_configs` or `describe-configs`.
     pub(super) fn code(&self, text: &str) -> Result<i8, String> {
         let bare = |word: &str| word.replace(['_', '-'], "").to_ascii_lowercase();
@@ -49,13 +49,13 @@ impl Words {
     }
 }
 
-/// Of [`Entry::as_row`].
+/// Of [`AclEntry::as_row`].
 pub(super) const HEADS: [&str; 7] =
     ["PRINCIPAL", "HOST", "RESOURCE", "NAME", "PATTERN", "OPERATION", "PERMISSION"];
 
 /// An entry; with `None` or [`ANY`] in it, a filter.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Entry {
+pub(super) struct AclEntry {
     pub(super) principal: Option<String>,
     pub(super) host: Option<String>,
     pub(super) resource: i8,
@@ -65,7 +65,7 @@ pub(super) struct Entry {
     pub(super) permission: i8,
 }
 
-impl Entry {
+impl AclEntry {
     pub(super) fn as_row(&self) -> Vec<String> {
         vec![
             self.principal.clone().unwrap_or_default(),

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use engine::metadata::{CLUSTER_NAME, Operation, PatternType, ResourceType, WILDCARD};
 
-use super::entry::{ALLOW, ANY, DENY, Entry, OPERATIONS, PATTERNS};
-use crate::cli::exit::Usage;
+use super::entry::{ALLOW, ANY, AclEntry, DENY, OPERATIONS, PATTERNS};
+use crate::cli::exit::UsageError;
 
 /// Whose entries, and for what. Principals are not split at commas: names from certificates have them.
 #[derive(clap::Args, Clone, Debug)]
-pub(super) struct Flags {
+pub(super) struct AclFlags {
     /// Principal to allow: NAME, User:NAME, or * for all users; may be repeated
     #[arg(long, value_name = "PRINCIPAL")]
     allow_principal: Vec<String>,
@@ -63,7 +63,7 @@ pub(super) struct Flags {
     consumer: bool,
 }
 
-impl Flags {
+impl AclFlags {
     /// Whether a principal or a resource is named.
     pub(super) fn names_something(&self) -> bool {
         let principals = [&self.allow_principal, &self.deny_principal, &self.principal];
@@ -71,34 +71,34 @@ impl Flags {
     }
 
     /// The entries to create.
-    pub(super) fn entries(&self) -> Result<BTreeSet<Entry>, Usage> {
-        let whole = |filter: Entry| {
+    pub(super) fn entries(&self) -> Result<BTreeSet<AclEntry>, UsageError> {
+        let whole = |filter: AclEntry| {
             let lacks = match &filter {
-                Entry { principal: None, .. } | Entry { permission: ANY, .. } => {
+                AclEntry { principal: None, .. } | AclEntry { permission: ANY, .. } => {
                     "--allow-principal or --deny-principal"
                 }
-                Entry { name: None, .. } => "--topic, --group, --cluster or --transactional-id",
-                Entry { operation: ANY, .. } => "--operation, --producer or --consumer",
+                AclEntry { name: None, .. } => "--topic, --group, --cluster or --transactional-id",
+                AclEntry { operation: ANY, .. } => "--operation, --producer or --consumer",
                 _ if PatternType::from_code(filter.pattern).is_none() => {
                     "--pattern literal or --pattern prefixed"
                 }
                 // Elsewhere in this tool that is a pattern. Here it would name no topic, and deny nothing.
-                Entry { name: Some(name), resource, .. }
+                AclEntry { name: Some(name), resource, .. }
                     if *resource == ResourceType::Topic as i8 && name != WILDCARD && name.contains('*') =>
                 {
                     "a topic name without *; to match a prefix, use --pattern prefixed"
                 }
-                _ => return Ok(Entry { host: filter.host.or(Some(WILDCARD.to_owned())), ..filter }),
+                _ => return Ok(AclEntry { host: filter.host.or(Some(WILDCARD.to_owned())), ..filter }),
             };
-            Err(Usage::new(format!("creating an ACL requires {lacks}")))
+            Err(UsageError::new(format!("creating an ACL requires {lacks}")))
         };
         self.filters()?.into_iter().map(whole).collect()
     }
 
     /// The filters: what is not said is left open.
-    pub(super) fn filters(&self) -> Result<BTreeSet<Entry>, Usage> {
+    pub(super) fn filters(&self) -> Result<BTreeSet<AclEntry>, UsageError> {
         let pattern = self.resource_pattern_type.unwrap_or(ANY);
-        let open = Entry {
+        let open = AclEntry {
             principal: None,
             host: None,
             resource: ANY,
@@ -112,19 +112,21 @@ impl Flags {
             let given = self.resource_pattern_type.filter(|_| resource != ResourceType::Cluster);
             let pattern = given.unwrap_or(PatternType::Literal as i8);
             let named =
-                Entry { resource: resource as i8, name: Some(name.to_owned()), pattern, ..open.clone() };
+                AclEntry { resource: resource as i8, name: Some(name.to_owned()), pattern, ..open.clone() };
             targets.extend(
-                self.operations(resource)?.into_iter().map(|operation| Entry { operation, ..named.clone() }),
+                self.operations(resource)?
+                    .into_iter()
+                    .map(|operation| AclEntry { operation, ..named.clone() }),
             );
         }
         if targets.is_empty() {
             targets.extend(
-                self.named_operations().into_iter().map(|operation| Entry { operation, ..open.clone() }),
+                self.named_operations().into_iter().map(|operation| AclEntry { operation, ..open.clone() }),
             );
         }
         let mut all = BTreeSet::new();
         for (permission, principal, host) in self.subjects() {
-            let of = |target: &Entry| Entry {
+            let of = |target: &AclEntry| AclEntry {
                 permission,
                 principal: principal.clone(),
                 host: host.clone(),
@@ -178,7 +180,7 @@ impl Flags {
         if self.operation.is_empty() { vec![ANY] } else { self.operation.clone() }
     }
 
-    fn operations(&self, resource: ResourceType) -> Result<Vec<i8>, Usage> {
+    fn operations(&self, resource: ResourceType) -> Result<Vec<i8>, UsageError> {
         use Operation::{Create, Describe, IdempotentWrite, Read, Write};
         let of_roles: &[Operation] = match (resource, self.producer, self.consumer) {
             (_, false, false) => return Ok(self.named_operations()),
@@ -189,7 +191,7 @@ impl Flags {
             (ResourceType::TransactionalId, true, _) => &[Write, Describe],
             (ResourceType::Cluster, ..) if self.idempotent => &[IdempotentWrite],
             _ => {
-                return Err(Usage::new(format!(
+                return Err(UsageError::new(format!(
                     "the selected role (--producer or --consumer) has no operations on a {resource:?} \
                      resource; use --operation"
                 )));

@@ -6,21 +6,21 @@
 //! | `flags` | Expands the flags into bindings or filters |
 //! | `requests` | Sends CreateAcls, DescribeAcls and DeleteAcls |
 
-mod calls;
 mod entry;
 mod flags;
+mod requests;
 
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 
 use super::cluster::Cluster;
-use super::connect::Brokers;
-use super::exit::Usage;
-use super::output::{Output, confirm, print_json};
+use super::connect::ConnectionArgs;
+use super::exit::UsageError;
+use super::output::{OutputArgs, confirm, print_json};
 use super::table::{counted, table};
-use entry::{Entry, HEADS};
-use flags::Flags;
+use entry::{AclEntry, HEADS};
+use flags::AclFlags;
 
 /// `ringlog acl`
 #[derive(Args, Clone, Debug)]
@@ -28,24 +28,24 @@ pub struct AclArgs {
     #[command(subcommand)]
     command: AclCommand,
     #[command(flatten)]
-    brokers: Brokers,
+    brokers: ConnectionArgs,
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
 enum AclCommand {
     /// Create one ACL for each combination of principal, host, resource and operation
     #[command(visible_alias = "add")]
-    Create(Flags),
+    Create(AclFlags),
     /// List the ACLs that match the given filters
     #[command(visible_alias = "ls", alias = "describe")]
-    List(Flags),
+    List(AclFlags),
     /// Delete the ACLs that `acl list` shows for the same filters
     #[command(visible_alias = "remove")]
     Delete {
         #[command(flatten)]
-        flags: Flags,
+        flags: AclFlags,
         /// Show the matching ACLs without deleting them
         #[arg(long, alias = "dry")]
         dry_run: bool,
@@ -65,17 +65,18 @@ pub fn run(args: &AclArgs) -> anyhow::Result<()> {
     let (key, entries) = match &args.command {
         AclCommand::Create(flags) => {
             let entries = flags.entries()?;
-            calls::create(client, &entries)?;
+            requests::create(client, &entries)?;
             ("created", entries)
         }
-        AclCommand::List(flags) => ("acls", calls::describe(client, &flags.filters()?)?),
+        AclCommand::List(flags) => ("acls", requests::describe(client, &flags.filters()?)?),
         AclCommand::Delete { flags, dry_run, yes } => {
             if !flags.names_something() {
-                return Err(
-                    Usage::new("specify a principal or a resource whose ACLs should be deleted").into()
-                );
+                return Err(UsageError::new(
+                    "specify a principal or a resource whose ACLs should be deleted",
+                )
+                .into());
             }
-            let found = calls::describe(client, &flags.filters()?)?;
+            let found = requests::describe(client, &flags.filters()?)?;
             if *dry_run {
                 ("acls", found)
             } else {
@@ -84,12 +85,12 @@ pub fn run(args: &AclArgs) -> anyhow::Result<()> {
                     confirm(&format!("delete {}", counted(found.len(), "ACL")))?;
                 }
                 // What was shown, and not what the filters match by now.
-                ("deleted", calls::delete(client, &found)?)
+                ("deleted", requests::delete(client, &found)?)
             }
         }
     };
     if args.output.look().is_json() {
-        print_json([(key, entries.iter().map(Entry::as_json).collect())]);
+        print_json([(key, entries.iter().map(AclEntry::as_json).collect())]);
     } else {
         print!("{}", as_table(&entries));
         if key != "acls" {
@@ -99,6 +100,6 @@ pub fn run(args: &AclArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn as_table(entries: &BTreeSet<Entry>) -> String {
-    table(&HEADS, &entries.iter().map(Entry::as_row).collect::<Vec<_>>())
+fn as_table(entries: &BTreeSet<AclEntry>) -> String {
+    table(&HEADS, &entries.iter().map(AclEntry::as_row).collect::<Vec<_>>())
 }

@@ -13,18 +13,18 @@ use crate::cli::cluster::{Cluster, refused};
 
 /// `NAME=VALUE` of a topic that is created.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct Pair {
+pub(in crate::cli) struct ConfigAssignment {
     pub(in crate::cli) name: String,
     pub(in crate::cli) value: String,
 }
 
-impl FromStr for Pair {
+impl FromStr for ConfigAssignment {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Pair, String> {
+    fn from_str(text: &str) -> Result<ConfigAssignment, String> {
         match text.split_once('=') {
             Some((name, value)) if !name.trim().is_empty() => {
-                Ok(Pair { name: name.trim().to_owned(), value: value.trim().to_owned() })
+                Ok(ConfigAssignment { name: name.trim().to_owned(), value: value.trim().to_owned() })
             }
             _ => Err(format!("{text:?} is not NAME=VALUE (for example, retention.ms=3600000)")),
         }
@@ -33,21 +33,21 @@ impl FromStr for Pair {
 
 /// A change: `NAME=VALUE`, `NAME+=WORD`, `NAME-=WORD`, or back to the default.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct Change {
+pub(in crate::cli) struct ConfigChange {
     name: String,
     operation: i8,
     value: Option<String>,
 }
 
-impl Change {
+impl ConfigChange {
     /// Another value.
-    pub(in crate::cli) fn set(name: &str, value: &str) -> Change {
-        Change { name: name.to_owned(), operation: OPERATION_SET, value: Some(value.to_owned()) }
+    pub(in crate::cli) fn set(name: &str, value: &str) -> ConfigChange {
+        ConfigChange { name: name.to_owned(), operation: OPERATION_SET, value: Some(value.to_owned()) }
     }
 
     /// Back to the default.
-    pub(in crate::cli) fn delete(name: &str) -> Change {
-        Change { name: name.to_owned(), operation: OPERATION_DELETE, value: None }
+    pub(in crate::cli) fn delete(name: &str) -> ConfigChange {
+        ConfigChange { name: name.to_owned(), operation: OPERATION_DELETE, value: None }
     }
 
     /// Of which setting.
@@ -56,17 +56,17 @@ impl Change {
     }
 }
 
-impl FromStr for Change {
+impl FromStr for ConfigChange {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Change, String> {
-        let Pair { name, value } = text.parse()?;
+    fn from_str(text: &str) -> Result<ConfigChange, String> {
+        let ConfigAssignment { name, value } = text.parse()?;
         let (name, operation) = match (name.strip_suffix('+'), name.strip_suffix('-')) {
             (Some(name), _) => (name, OPERATION_APPEND),
             (_, Some(name)) => (name, OPERATION_SUBTRACT),
             _ => (name.as_str(), OPERATION_SET),
         };
-        Ok(Change { name: name.to_owned(), operation, value: Some(value) })
+        Ok(ConfigChange { name: name.to_owned(), operation, value: Some(value) })
     }
 }
 
@@ -74,7 +74,7 @@ impl FromStr for Change {
 pub(in crate::cli) fn apply(
     cluster: &mut Cluster,
     resource: &Resource,
-    changes: &[Change],
+    changes: &[ConfigChange],
     dry_run: bool,
 ) -> Result<(), ClientError> {
     let configs = changes.iter().map(|c| incremental_alter_configs::AlterableConfig {
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn a_change_is_read_as_people_write_it() {
-        let change = |name: &str, operation, value: &str| Change {
+        let change = |name: &str, operation, value: &str| ConfigChange {
             name: name.into(),
             operation,
             value: Some(value.into()),
@@ -125,6 +125,6 @@ mod tests {
         );
         assert_eq!("retention.ms = 5".parse(), Ok(change("retention.ms", OPERATION_SET, "5")));
         assert_eq!("a=b=c".parse(), Ok(change("a", OPERATION_SET, "b=c")));
-        assert!("retention.ms".parse::<Change>().is_err() && "=5".parse::<Change>().is_err());
+        assert!("retention.ms".parse::<ConfigChange>().is_err() && "=5".parse::<ConfigChange>().is_err());
     }
 }

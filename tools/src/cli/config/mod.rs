@@ -12,11 +12,11 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use wire::describe_configs::{RESOURCE_BROKER, RESOURCE_TOPIC};
 
-use self::change::{Change, apply};
+use self::change::{ConfigChange, apply};
 use self::settings::{Resource, Setting, is_set, kind_name, settings, source_name, type_name};
 use super::cluster::Cluster;
-use super::connect::Brokers;
-use super::output::{Look, Output, print_json};
+use super::connect::ConnectionArgs;
+use super::output::{OutputArgs, OutputFormat, print_json};
 use super::table::table;
 
 /// `ringlog config`
@@ -25,9 +25,9 @@ pub struct ConfigArgs {
     #[command(subcommand)]
     command: ConfigCommand,
     #[command(flatten)]
-    brokers: Brokers,
+    brokers: ConnectionArgs,
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -52,7 +52,7 @@ enum ConfigCommand {
         resource: Resource,
         /// Settings to change; for a list setting, NAME+=ITEM appends an item and NAME-=ITEM removes one
         #[arg(required = true, value_name = "NAME=VALUE")]
-        changes: Vec<Change>,
+        changes: Vec<ConfigChange>,
         /// Validate the change without applying it
         #[arg(long)]
         dry_run: bool,
@@ -91,13 +91,13 @@ pub fn run(args: &ConfigArgs) -> anyhow::Result<()> {
             alter(&mut cluster, resource, changes, *dry_run, look)
         }
         ConfigCommand::Delete { resource, names, dry_run } => {
-            let changes: Vec<Change> = names.iter().map(|name| Change::delete(name)).collect();
+            let changes: Vec<ConfigChange> = names.iter().map(|name| ConfigChange::delete(name)).collect();
             alter(&mut cluster, resource, &changes, *dry_run, look)
         }
     }
 }
 
-fn list(cluster: &mut Cluster, look: Look) -> anyhow::Result<()> {
+fn list(cluster: &mut Cluster, look: OutputFormat) -> anyhow::Result<()> {
     let mut resources: Vec<Resource> = Vec::new();
     let topics = cluster.topics(None)?;
     resources.extend(topics.into_iter().map(|t| Resource { kind: RESOURCE_TOPIC, name: t.name }));
@@ -128,7 +128,7 @@ fn list(cluster: &mut Cluster, look: Look) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn describe(resource: &Resource, found: &[Setting], docs: bool, look: Look) {
+fn describe(resource: &Resource, found: &[Setting], docs: bool, look: OutputFormat) {
     if look.is_json() {
         let configs: Vec<Value> = found.iter().map(|s| as_json(s, docs)).collect();
         print_json([("resource", resource_json(resource)), ("configs", configs.into())]);
@@ -151,13 +151,13 @@ fn describe(resource: &Resource, found: &[Setting], docs: bool, look: Look) {
 fn alter(
     cluster: &mut Cluster,
     resource: &Resource,
-    changes: &[Change],
+    changes: &[ConfigChange],
     dry_run: bool,
-    look: Look,
+    look: OutputFormat,
 ) -> anyhow::Result<()> {
     apply(cluster, resource, changes, dry_run)?;
     if look.is_json() {
-        let changed: Vec<&str> = changes.iter().map(Change::name).collect();
+        let changed: Vec<&str> = changes.iter().map(ConfigChange::name).collect();
         let (resource, executed) = (resource_json(resource), (!dry_run).into());
         print_json([("resource", resource), ("changed", changed.into()), ("executed", executed)]);
     } else {

@@ -13,10 +13,10 @@ use perf::load::client::{CALL_TIMEOUT, ClientError};
 use wire::stored::consumer_protocol::{Subscription, subscription_bytes};
 use wire::{ErrorCode, heartbeat, join_group, leave_group, offset_commit, sync_group};
 
-use super::range::{Candidate, assign};
+use super::range_assignor::{MemberSubscription, assign};
 use super::reader::Cursor;
-use crate::cli::cluster::{Cluster, Place, refused};
-use crate::cli::group::parts::{Parts, bytes_of, parts_of};
+use crate::cli::cluster::{Cluster, NamedPartition, refused};
+use crate::cli::group::assignment::{AssignedPartitions, bytes_of, parts_of};
 use crate::cli::group::view::committed;
 
 /// How long the group waits for a sign of life.
@@ -65,7 +65,7 @@ impl Member {
         cluster: &mut Cluster,
         topics: &[String],
         stop: &AtomicBool,
-    ) -> anyhow::Result<Option<Parts>> {
+    ) -> anyhow::Result<Option<AssignedPartitions>> {
         // It may be another broker since the last time.
         self.coordinator = cluster.coordinator(&self.group)?;
         let deadline = Instant::now() + JOIN_PATIENCE;
@@ -95,7 +95,7 @@ impl Member {
         &mut self,
         cluster: &mut Cluster,
         topics: &[String],
-    ) -> anyhow::Result<Result<Parts, ErrorCode>> {
+    ) -> anyhow::Result<Result<AssignedPartitions, ErrorCode>> {
         let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
         let metadata = subscription_bytes(&topics);
         let millis = SESSION.as_millis() as i32;
@@ -118,9 +118,10 @@ impl Member {
                 Subscription::from_bytes(&m.metadata).context("cannot decode a member's subscription")?;
             let topics = wanted.topics.into_iter().map(str::to_owned).collect();
             let instance = m.group_instance_id.map(std::borrow::Cow::into_owned);
-            anyhow::Ok(Candidate { id: m.member_id.into_owned(), instance, topics })
+            anyhow::Ok(MemberSubscription { id: m.member_id.into_owned(), instance, topics })
         };
-        let members: anyhow::Result<Vec<Candidate>> = answer.members.into_iter().map(candidate).collect();
+        let members: anyhow::Result<Vec<MemberSubscription>> =
+            answer.members.into_iter().map(candidate).collect();
         cluster.node(self.coordinator)?.set_patience(CALL_TIMEOUT)?;
         if !id.is_empty() {
             self.id = id;
@@ -159,7 +160,7 @@ impl Member {
     fn give_out(
         &mut self,
         cluster: &mut Cluster,
-        members: &[Candidate],
+        members: &[MemberSubscription],
     ) -> Result<Vec<(String, Vec<u8>)>, ClientError> {
         let names: BTreeSet<String> = members.iter().flat_map(|m| m.topics.iter().cloned()).collect();
         let names: Vec<String> = names.into_iter().collect();
@@ -264,7 +265,10 @@ impl Member {
     }
 
     /// What the group has committed.
-    pub(super) fn committed(&self, cluster: &mut Cluster) -> Result<BTreeMap<Place, i64>, ClientError> {
+    pub(super) fn committed(
+        &self,
+        cluster: &mut Cluster,
+    ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
         committed(cluster, self.coordinator, &self.group)
     }
 

@@ -11,10 +11,10 @@
 //! An offset is committed only after its records have been flushed to standard output. Partitions and matching topics
 //! that are created later are consumed from their log start offset.
 
-mod begin;
 mod member;
-mod range;
+mod range_assignor;
 mod reader;
+mod start_offset;
 mod topics;
 
 use std::io;
@@ -24,14 +24,14 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 
-use self::begin::{Begin, place};
+use self::begin::{StartOffset, place};
 use self::member::Member;
 use self::reader::{Cursor, Reader};
-use super::cluster::{Cluster, Place};
-use super::connect::Brokers;
-use super::exit::{INTERRUPTED, Usage};
+use super::cluster::{Cluster, NamedPartition};
+use super::connect::ConnectionArgs;
+use super::exit::{INTERRUPTED, UsageError};
 use super::format::Format;
-use super::group::parts::Parts;
+use super::group::assignment::AssignedPartitions;
 use super::pattern::Pattern;
 
 /// How often a group's member commits while records flow.
@@ -41,7 +41,7 @@ const COMMIT_EVERY: Duration = Duration::from_secs(1);
 #[derive(Args, Clone, Debug)]
 pub struct ConsumeArgs {
     #[command(flatten)]
-    brokers: Brokers,
+    brokers: ConnectionArgs,
     /// Topics to consume: NAME, NAME* or ^REGEX; may be repeated. Patterns also match topics created later
     #[arg(long, short, required_unless_present = "bare", conflicts_with = "bare", value_delimiter = ',')]
     topic: Vec<Pattern>,
@@ -58,7 +58,7 @@ pub struct ConsumeArgs {
     /// out-of-range offset is clamped. With --group, only start and end are allowed, and apply to partitions without a
     /// committed offset
     #[arg(long, short, default_value = "start", allow_hyphen_values = true)]
-    offset: Begin,
+    offset: StartOffset,
     // Kafka's tool must be told what is the default here.
     #[arg(long, hide = true, conflicts_with = "offset")]
     from_beginning: bool,
@@ -114,7 +114,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// Runs the command; returns its exit code.
 pub fn run(args: &ConsumeArgs) -> anyhow::Result<u8> {
-    if let Begin::Time(moment) = args.offset {
+    if let StartOffset::Time(moment) = args.offset {
         moment.tell_if_unlikely();
     }
     let mut cluster = Cluster::connect(&args.brokers)?;
@@ -139,7 +139,7 @@ fn alone(cluster: &mut Cluster, args: &ConsumeArgs) -> anyhow::Result<u8> {
         if let Some(none) =
             args.partition.iter().find(|p| topic.partitions.iter().all(|has| has.index != **p))
         {
-            return Err(Usage::no_partition(&topic.name, count, *none).into());
+            return Err(UsageError::no_partition(&topic.name, count, *none).into());
         }
     }
     let cursors = first_place(cluster, &mut reader, args.offset)?;
@@ -147,9 +147,9 @@ fn alone(cluster: &mut Cluster, args: &ConsumeArgs) -> anyhow::Result<u8> {
     while !reader.is_done() {
         reader.round(cluster)?;
         if reader.is_look_due() && reader.look(cluster)? {
-            let added: Vec<Place> =
+            let added: Vec<NamedPartition> =
                 reader.places().into_iter().filter(|place| !reader.reads(place)).collect();
-            let cursors = place(cluster, &reader.topics, added, Begin::Start)?;
+            let cursors = place(cluster, &reader.topics, added, StartOffset::Start)?;
             reader.read_on(cursors);
         }
     }
@@ -157,7 +157,11 @@ fn alone(cluster: &mut Cluster, args: &ConsumeArgs) -> anyhow::Result<u8> {
 }
 
 /// Where each partition begins. One whose leader has just gone is asked for again: it gets another.
-fn first_place(cluster: &mut Cluster, reader: &mut Reader<'_>, begin: Begin) -> anyhow::Result<Vec<Cursor>> {
+fn first_place(
+    cluster: &mut Cluster,
+    reader: &mut Reader<'_>,
+    begin: StartOffset,
+) -> anyhow::Result<Vec<Cursor>> {
     loop {
         let found = place(cluster, &reader.topics, reader.places(), begin).map_err(anyhow::Error::from);
         match found {
@@ -174,7 +178,7 @@ fn first_place(cluster: &mut Cluster, reader: &mut Reader<'_>, begin: Begin) -> 
 }
 
 /// Why a member stops reading its partitions.
-enum Turn {
+enum ReadOutcome {
     /// Enough was read.
     Done,
     /// A signal came.
@@ -184,8 +188,8 @@ enum Turn {
 }
 
 fn in_group(cluster: &mut Cluster, args: &ConsumeArgs, group: &str) -> anyhow::Result<u8> {
-    if !matches!(args.offset, Begin::Start | Begin::End) {
-        return Err(Usage::new("with --group, --offset must be start or end").into());
+    if !matches!(args.offset, StartOffset::Start | StartOffset::End) {
+        return Err(UsageError::new("with --group, --offset must be start or end").into());
     }
     let stop = perf::stop::on_signal()?;
     let mut reader = Reader::new(cluster, args)?;
@@ -220,9 +224,9 @@ fn as_member(
         let cursors = resume(cluster, reader, member, &parts, args.offset, &before)?;
         reader.read_on(cursors);
         match read(cluster, reader, member, stop)? {
-            Turn::Rebalance => {}
-            Turn::Done => return Ok(0),
-            Turn::Stopped => return Ok(INTERRUPTED),
+            ReadOutcome::Rebalance => {}
+            ReadOutcome::Done => return Ok(0),
+            ReadOutcome::Stopped => return Ok(INTERRUPTED),
         }
     }
 }
@@ -233,14 +237,15 @@ fn resume(
     cluster: &mut Cluster,
     reader: &Reader<'_>,
     member: &Member,
-    parts: &Parts,
-    begin: Begin,
+    parts: &AssignedPartitions,
+    begin: StartOffset,
     before: &[Cursor],
 ) -> anyhow::Result<Vec<Cursor>> {
     let places = parts.iter().flat_map(|(topic, list)| list.iter().map(|p| (topic.clone(), *p)));
-    let (early, late): (Vec<Place>, Vec<Place>) = places.partition(|place| reader.beginning.had(place));
+    let (early, late): (Vec<NamedPartition>, Vec<NamedPartition>) =
+        places.partition(|place| reader.beginning.had(place));
     let mut cursors = place(cluster, &reader.topics, early, begin)?;
-    cursors.extend(place(cluster, &reader.topics, late, Begin::Start)?);
+    cursors.extend(place(cluster, &reader.topics, late, StartOffset::Start)?);
     let committed = member.committed(cluster)?;
     for cursor in &mut cursors {
         if let Some(offset) = committed.get(&cursor.place) {
@@ -268,23 +273,23 @@ fn read(
     reader: &mut Reader<'_>,
     member: &mut Member,
     stop: &AtomicBool,
-) -> anyhow::Result<Turn> {
+) -> anyhow::Result<ReadOutcome> {
     let mut committed_at = Instant::now();
     loop {
         let turn = if stop.load(Ordering::Relaxed) {
-            Some(Turn::Stopped)
+            Some(ReadOutcome::Stopped)
         } else if reader.is_done() {
-            Some(Turn::Done)
+            Some(ReadOutcome::Done)
         } else if !member.is_in(cluster)? || (reader.is_look_due() && has_grown(cluster, reader, member)?) {
-            Some(Turn::Rebalance)
+            Some(ReadOutcome::Rebalance)
         } else {
             None
         };
         match turn {
-            Some(Turn::Rebalance) => {
+            Some(ReadOutcome::Rebalance) => {
                 // What is not taken now, whoever has the partition next prints again.
                 member.commit(cluster, &mut reader.cursors)?;
-                return Ok(Turn::Rebalance);
+                return Ok(ReadOutcome::Rebalance);
             }
             Some(end) => {
                 member.commit_at_last(cluster, &mut reader.cursors)?;
@@ -292,7 +297,7 @@ fn read(
             }
             None if committed_at.elapsed() >= COMMIT_EVERY => {
                 if !member.commit(cluster, &mut reader.cursors)? {
-                    return Ok(Turn::Rebalance);
+                    return Ok(ReadOutcome::Rebalance);
                 }
                 committed_at = Instant::now();
             }

@@ -10,10 +10,10 @@ use perf::load::client::ClientError;
 use wire::list_offsets::EARLIEST;
 use wire::{ErrorCode, List, fetch};
 
-use super::topics::{Beginning, look};
+use super::topics::{InitialPartitions, look};
 use super::{ConsumeArgs, PATIENCE};
-use crate::cli::cluster::{Cluster, Place, TopicInfo, refused};
-use crate::cli::format::Envelope;
+use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused};
+use crate::cli::format::ConsumedRecord;
 
 /// How long a broker may hold a fetch that has nothing to bring.
 const FETCH_WAIT_MS: i32 = 500;
@@ -37,7 +37,7 @@ const LOOK_SHARE: u32 = 100;
 /// A partition and how far it is read.
 #[derive(Clone, Debug)]
 pub(super) struct Cursor {
-    pub(super) place: Place,
+    pub(super) place: NamedPartition,
     /// Its leader, −1 if there is none.
     pub(super) leader: i32,
     /// The offset of the next record to print.
@@ -52,7 +52,7 @@ pub(super) struct Cursor {
 pub(super) struct Reader<'a> {
     args: &'a ConsumeArgs,
     pub(super) topics: Vec<TopicInfo>,
-    pub(super) beginning: Beginning,
+    pub(super) beginning: InitialPartitions,
     pub(super) cursors: Vec<Cursor>,
     out: BufWriter<StdoutLock<'static>>,
     /// Records that may still be printed.
@@ -67,19 +67,19 @@ pub(super) struct Reader<'a> {
 
 /// Transactions whose records do not count, as a fetch tells them to who reads only what does.
 #[derive(Default)]
-struct Aborted {
+struct AbortedTransactionFilter {
     /// By where they begin; the next one is last.
     coming: Vec<(i64, i64)>,
     /// Producers that have one open here.
     open: HashSet<i64>,
 }
 
-impl Aborted {
-    fn of(told: Option<Vec<fetch::AbortedTransaction>>) -> Aborted {
+impl AbortedTransactionFilter {
+    fn of(told: Option<Vec<fetch::AbortedTransaction>>) -> AbortedTransactionFilter {
         let told = told.unwrap_or_default().into_iter();
         let mut coming: Vec<(i64, i64)> = told.map(|t| (t.first_offset, t.producer_id)).collect();
         coming.sort_unstable_by(|a, b| b.cmp(a));
-        Aborted { coming, open: HashSet::new() }
+        AbortedTransactionFilter { coming, open: HashSet::new() }
     }
 
     /// Whether the next batch has records that count.
@@ -115,7 +115,7 @@ impl<'a> Reader<'a> {
         }
         Ok(Reader {
             args,
-            beginning: Beginning::of(&topics),
+            beginning: InitialPartitions::of(&topics),
             topics,
             cursors: Vec::new(),
             out: BufWriter::new(io::stdout().lock()),
@@ -138,13 +138,14 @@ impl<'a> Reader<'a> {
     }
 
     /// Every partition that is wanted.
-    pub(super) fn places(&self) -> Vec<Place> {
-        let wanted = |p: &Place| self.args.partition.is_empty() || self.args.partition.contains(&p.1);
+    pub(super) fn places(&self) -> Vec<NamedPartition> {
+        let wanted =
+            |p: &NamedPartition| self.args.partition.is_empty() || self.args.partition.contains(&p.1);
         self.topics.iter().flat_map(|t| t.places().collect::<Vec<_>>()).filter(wanted).collect()
     }
 
     /// Whether a partition is read already.
-    pub(super) fn reads(&self, place: &Place) -> bool {
+    pub(super) fn reads(&self, place: &NamedPartition) -> bool {
         self.cursors.iter().any(|c| c.place == *place)
     }
 
@@ -314,7 +315,7 @@ impl<'a> Reader<'a> {
                         code if code.is_retriable() => is_led = false,
                         code => return Err(refused(what(), code, None).into()),
                     }
-                    let aborted = Aborted::of(data.aborted_transactions);
+                    let aborted = AbortedTransactionFilter::of(data.aborted_transactions);
                     self.print_batches(at, data.records.as_bytes().unwrap_or_default(), aborted)?;
                 }
             }
@@ -339,7 +340,12 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn print_batches(&mut self, at: usize, mut bytes: &[u8], mut aborted: Aborted) -> anyhow::Result<()> {
+    fn print_batches(
+        &mut self,
+        at: usize,
+        mut bytes: &[u8],
+        mut aborted: AbortedTransactionFilter,
+    ) -> anyhow::Result<()> {
         while let Some((header, total)) = BatchHeader::peek(bytes).and_then(|h| Some((h, h.total_bytes()?))) {
             if total > bytes.len() {
                 break;
@@ -369,7 +375,7 @@ impl<'a> Reader<'a> {
 
     fn print(&mut self, at: usize, record: &Record<'_>) -> io::Result<()> {
         let (topic, partition) = &self.cursors[at].place;
-        let envelope = Envelope { topic, partition: *partition, record };
+        let envelope = ConsumedRecord { topic, partition: *partition, record };
         if self.args.json {
             envelope.json(&mut self.out)
         } else {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use perf::load::client::ClientError;
 use wire::ErrorCode;
 
-use crate::cli::cluster::{Cluster, Place, TopicInfo, refused};
+use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused};
 use crate::cli::pattern::Pattern;
 
 /// The topics that these names and patterns stand for now. A name that is no pattern must be there.
@@ -27,15 +27,15 @@ pub(super) fn look(cluster: &mut Cluster, wanted: &[Pattern]) -> Result<Vec<Topi
 
 /// How many partitions each topic had when we began. What came later is read from its start, wherever the rest begins:
 /// whoever follows a topic wants all that comes.
-pub(super) struct Beginning(HashMap<String, usize>);
+pub(super) struct InitialPartitions(HashMap<String, usize>);
 
-impl Beginning {
-    pub(super) fn of(topics: &[TopicInfo]) -> Beginning {
-        Beginning(topics.iter().map(|t| (t.name.clone(), t.partitions.len())).collect())
+impl InitialPartitions {
+    pub(super) fn of(topics: &[TopicInfo]) -> InitialPartitions {
+        InitialPartitions(topics.iter().map(|t| (t.name.clone(), t.partitions.len())).collect())
     }
 
     /// Whether a partition was there.
-    pub(super) fn had(&self, (topic, partition): &Place) -> bool {
+    pub(super) fn had(&self, (topic, partition): &NamedPartition) -> bool {
         let count = self.0.get(topic).copied().unwrap_or(0);
         usize::try_from(*partition).is_ok_and(|partition| partition < count)
     }

@@ -2,15 +2,15 @@
 
 use serde_json::json;
 
-use super::view::{Member, Row, View};
-use crate::cli::output::{Look, print_json};
+use super::view::{GroupDescription, Member, PartitionProgress};
+use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::{counted, folded, table_columns, table_within, terminal_columns};
 
 /// What is not known.
 const NOTHING: &str = "-";
 
 /// Prints groups.
-pub(super) fn print(views: &[View], look: Look) {
+pub(super) fn print(views: &[GroupDescription], look: OutputFormat) {
     if look.is_json() {
         let groups: Vec<_> = views.iter().map(as_json).collect();
         print_json([("groups", groups.into())]);
@@ -24,7 +24,7 @@ pub(super) fn print(views: &[View], look: Look) {
     }
 }
 
-fn print_one(view: &View) {
+fn print_one(view: &GroupDescription) {
     let assignor = if view.assignor.is_empty() { NOTHING } else { &view.assignor };
     let lead = format!(
         "{}  {} · {} · assignor {assignor} · coordinator {} at {} · {} · lag {}{}",
@@ -52,10 +52,10 @@ fn number(n: Option<i64>) -> String {
 }
 
 /// The group's partitions. Where a terminal has no room for their members' long names, these follow in a list.
-fn partitions(view: &View, room: Option<usize>) -> String {
+fn partitions(view: &GroupDescription, room: Option<usize>) -> String {
     const HEADS: [&str; 10] =
         ["TOPIC", "PARTITION", "COMMITTED", "START", "END", "LAG", "SECONDS", "MEMBER", "CLIENT", "HOST"];
-    let row = |row: &Row| {
+    let row = |row: &PartitionProgress| {
         let member = row.member.map(|at| &view.members[at]);
         let word = |word: fn(&Member) -> &str| member.map_or(NOTHING, word).to_owned();
         vec![
@@ -86,8 +86,8 @@ fn partitions(view: &View, room: Option<usize>) -> String {
     out
 }
 
-fn as_json(view: &View) -> serde_json::Value {
-    let partition = |row: &Row| {
+fn as_json(view: &GroupDescription) -> serde_json::Value {
+    let partition = |row: &PartitionProgress| {
         json!({"topic": row.topic, "partition": row.partition, "committed_offset": row.committed,
             "start_offset": row.start, "end_offset": row.end, "lag": row.lag, "lag_seconds": row.lag_seconds,
             "member": row.member.map(|at| &view.members[at].id)})
@@ -108,7 +108,7 @@ fn as_json(view: &View) -> serde_json::Value {
 mod tests {
     use super::*;
 
-    fn view() -> View {
+    fn view() -> GroupDescription {
         let member = Member {
             id: "ringlog-0b2f1f7c-6f0e-4a39-9c55-0a4d2f6f0a11".to_owned(),
             instance: None,
@@ -116,7 +116,7 @@ mod tests {
             host: "/127.0.0.1".to_owned(),
             parts: [("orders".to_owned(), vec![0])].into(),
         };
-        let row = Row {
+        let row = PartitionProgress {
             topic: "orders".to_owned(),
             partition: 0,
             committed: Some(3),
@@ -126,7 +126,7 @@ mod tests {
             lag_seconds: Some(12.5),
             member: Some(0),
         };
-        View {
+        GroupDescription {
             group: "pay".to_owned(),
             coordinator: 1,
             address: "127.0.0.1:9092".to_owned(),

@@ -11,11 +11,11 @@
 //!
 //! A reset requires `--execute` and an empty group. A deletion requires confirmation or `--yes`.
 
+pub(super) mod assignment;
 mod describe;
 mod offsets_file;
-pub(super) mod parts;
 mod reset;
-mod scope;
+mod selector;
 pub(super) mod view;
 
 use std::str::FromStr;
@@ -26,9 +26,9 @@ use serde_json::json;
 use wire::{ErrorCode, delete_groups, list_groups};
 
 use super::cluster::{Cluster, refused, until_ready};
-use super::connect::Brokers;
+use super::connect::ConnectionArgs;
 use super::names::Groups;
-use super::output::{Output, confirm, print_json};
+use super::output::{OutputArgs, confirm, print_json};
 use super::pattern::Pattern;
 use super::table::table;
 
@@ -38,9 +38,9 @@ pub struct GroupArgs {
     #[command(subcommand)]
     command: GroupCommand,
     #[command(flatten)]
-    brokers: Brokers,
+    brokers: ConnectionArgs,
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -53,7 +53,7 @@ enum GroupCommand {
         groups: Vec<Pattern>,
         /// List only groups in this state, such as Stable or Empty; may be repeated
         #[arg(long, alias = "states", value_name = "STATE", value_delimiter = ',')]
-        state: Vec<State>,
+        state: Vec<GroupStateFilter>,
     },
     /// Show members, assignments, committed offsets, and lag in records and in seconds
     Describe {
@@ -78,7 +78,7 @@ enum GroupCommand {
 
 /// A state of a group, in Kafka's words.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct State(&'static str);
+struct GroupStateFilter(&'static str);
 
 /// Every state that a broker may tell: of classic groups, of KIP-848's, of streams groups.
 const STATES: [&str; 8] = [
@@ -92,14 +92,14 @@ const STATES: [&str; 8] = [
     "Dead",
 ];
 
-impl FromStr for State {
+impl FromStr for GroupStateFilter {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<State, String> {
+    fn from_str(text: &str) -> Result<GroupStateFilter, String> {
         let letters: String = text.chars().filter(char::is_ascii_alphanumeric).collect();
         let known = STATES.iter().find(|state| state.eq_ignore_ascii_case(&letters));
         known
-            .map(|state| State(state))
+            .map(|state| GroupStateFilter(state))
             .ok_or_else(|| format!("unknown group state {text:?}; expected one of: {}", STATES.join(", ")))
     }
 }
@@ -122,7 +122,7 @@ pub fn run(args: &GroupArgs) -> anyhow::Result<()> {
                     .collect();
                 print_json([("groups", groups.into())]);
             } else {
-                let row = |g: &Listed| {
+                let row = |g: &GroupListing| {
                     vec![g.name.clone(), g.state.clone(), g.kind.clone(), g.coordinator.to_string()]
                 };
                 let rows: Vec<_> = found.iter().map(row).collect();
@@ -169,7 +169,7 @@ fn resolve(cluster: &mut Cluster, groups: &Groups) -> anyhow::Result<Vec<String>
 }
 
 /// A group in the list.
-struct Listed {
+struct GroupListing {
     name: String,
     /// Empty from brokers before Kafka 2.6.
     state: String,
@@ -180,14 +180,14 @@ struct Listed {
 }
 
 /// Every broker lists the groups that it coordinates.
-fn list(cluster: &mut Cluster, states: &[State]) -> anyhow::Result<Vec<Listed>> {
+fn list(cluster: &mut Cluster, states: &[GroupStateFilter]) -> anyhow::Result<Vec<GroupListing>> {
     let mut found = Vec::new();
     for node in cluster.nodes() {
         let (code, groups) = until_ready(|| {
             let states_filter = states.iter().map(|state| state.0).collect();
             let request = list_groups::Request { states_filter, ..list_groups::Request::default() };
             let answer: list_groups::Response<'_> = cluster.node(node)?.call(&request)?;
-            let one = |g: list_groups::ListedGroup<'_>| Listed {
+            let one = |g: list_groups::ListedGroup<'_>| GroupListing {
                 name: g.group_id.into_owned(),
                 state: g.group_state.into_owned(),
                 kind: g.group_type.into_owned(),

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use perf::text;
 
-use crate::cli::cluster::Place;
-use crate::cli::exit::Usage;
+use crate::cli::cluster::NamedPartition;
+use crate::cli::exit::UsageError;
 
 /// A line for each of a million partitions.
 const FILE_BYTES_MAX: u64 = 64 << 20;
@@ -16,9 +16,9 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 ///
 /// # Errors
 /// Files that cannot be read; the first line that is not clear; no offsets of this group.
-pub(super) fn read(file: &Path, group: &str) -> anyhow::Result<BTreeMap<Place, i64>> {
+pub(super) fn read(file: &Path, group: &str) -> anyhow::Result<BTreeMap<NamedPartition, i64>> {
     let text = text::read(file, FILE_BYTES_MAX)?;
-    parse(&text, group).map_err(|says| Usage::new(format!("{}:{says}", file.display())).into())
+    parse(&text, group).map_err(|says| UsageError::new(format!("{}:{says}", file.display())).into())
 }
 
 /// Which cell is what.
@@ -52,7 +52,7 @@ impl Columns {
     }
 }
 
-fn parse(text: &str, group: &str) -> Result<BTreeMap<Place, i64>, String> {
+fn parse(text: &str, group: &str) -> Result<BTreeMap<NamedPartition, i64>, String> {
     let (mut wanted, mut columns, mut others) = (BTreeMap::new(), None, 0);
     for (number, line) in (1..).zip(text.lines()) {
         let says = |what: &str| format!("{number}: {what}");

@@ -10,13 +10,13 @@ use serde_json::json;
 use wire::list_offsets::{EARLIEST, LATEST};
 use wire::{ErrorCode, offset_commit};
 
-use super::scope::{Scope, places};
+use super::selector::{PartitionSelector, places};
 use super::{offsets_file, view};
-use crate::cli::cluster::{Cluster, Place, TopicInfo, refused, until_ready};
-use crate::cli::exit::Usage;
-use crate::cli::moment::{Moment, Stretch};
-use crate::cli::output::{Look, print_json};
+use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused, until_ready};
+use crate::cli::exit::UsageError;
+use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::table;
+use crate::cli::time_args::{DurationArg, TimestampArg};
 
 /// `ringlog group reset-offsets`
 #[derive(Args, Clone, Debug)]
@@ -31,7 +31,7 @@ pub(super) struct ResetArgs {
     named: Option<String>,
     /// Topic or partitions to reset, such as orders or orders:0,2; may be repeated
     #[arg(long, short, value_name = "TOPIC[:P,P]")]
-    topic: Vec<Scope>,
+    topic: Vec<PartitionSelector>,
     /// Reset every partition for which the group has a committed offset
     #[arg(long, conflicts_with = "topic")]
     all_topics: bool,
@@ -50,10 +50,10 @@ pub(super) struct ResetArgs {
     /// Reset to the first record at or after this time: 2026-11-22T07:12:30 (UTC unless a zone such as +01:00 follows),
     /// or a Unix timestamp in seconds or milliseconds
     #[arg(long, group = "to", value_name = "TIME")]
-    to_datetime: Option<Moment>,
+    to_datetime: Option<TimestampArg>,
     /// Reset to the first record that is at most this old, such as 2h, PT1H30M or P7D
     #[arg(long, group = "to", value_name = "DURATION")]
-    by_duration: Option<Stretch>,
+    by_duration: Option<DurationArg>,
     /// Move the committed offset forward by N, or backward if N is negative
     #[arg(long, group = "to", value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
@@ -78,14 +78,14 @@ impl ResetArgs {
 }
 
 /// Where a partition is to go.
-struct Step {
-    place: Place,
+struct OffsetReset {
+    place: NamedPartition,
     from: Option<i64>,
     to: i64,
 }
 
 /// Runs the command.
-pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: Look) -> anyhow::Result<()> {
+pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: OutputFormat) -> anyhow::Result<()> {
     args.to_datetime.iter().for_each(|moment| moment.tell_if_unlikely());
     let coordinator = cluster.coordinator(args.group())?;
     let state = view::state(cluster, coordinator, args.group())?;
@@ -96,13 +96,13 @@ pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: Look) -> anyhow
         );
     }
     let current = view::committed(cluster, coordinator, args.group())?;
-    let wanted: BTreeMap<Place, Option<i64>> = match &args.from_file {
+    let wanted: BTreeMap<NamedPartition, Option<i64>> = match &args.from_file {
         Some(file) => {
             let wanted = offsets_file::read(file, args.group())?;
             wanted.into_iter().map(|(place, offset)| (place, Some(offset))).collect()
         }
         None => {
-            let places: Vec<Place> = if args.all_topics {
+            let places: Vec<NamedPartition> = if args.all_topics {
                 current.keys().cloned().collect()
             } else {
                 places(cluster, &args.topic)?
@@ -111,7 +111,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: Look) -> anyhow
         }
     };
     if let (true, Some(file)) = (wanted.is_empty(), &args.from_file) {
-        return Err(Usage::new(format!("{} contains no offsets", file.display())).into());
+        return Err(UsageError::new(format!("{} contains no offsets", file.display())).into());
     }
     if wanted.is_empty() {
         bail!("group {} has no committed offsets; select topics with --topic", args.group());
@@ -131,16 +131,16 @@ pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: Look) -> anyhow
 fn plan(
     cluster: &mut Cluster,
     args: &ResetArgs,
-    current: &BTreeMap<Place, i64>,
-    wanted: &BTreeMap<Place, Option<i64>>,
-) -> anyhow::Result<Vec<Step>> {
-    let list: Vec<Place> = wanted.keys().cloned().collect();
+    current: &BTreeMap<NamedPartition, i64>,
+    wanted: &BTreeMap<NamedPartition, Option<i64>>,
+) -> anyhow::Result<Vec<OffsetReset>> {
+    let list: Vec<NamedPartition> = wanted.keys().cloned().collect();
     let mut names: Vec<String> = list.iter().map(|(topic, _)| topic.clone()).collect();
     names.dedup();
     let topics: Vec<TopicInfo> = cluster.existing(&names)?;
     let starts = cluster.offsets(&topics, &list, EARLIEST)?;
     let ends = cluster.offsets(&topics, &list, LATEST)?;
-    let since = args.to_datetime.map(|moment| moment.0).or(args.by_duration.map(Stretch::before_now));
+    let since = args.to_datetime.map(|moment| moment.0).or(args.by_duration.map(DurationArg::before_now));
     let timed = since.map(|ms| cluster.offsets(&topics, &list, ms)).transpose()?;
     let mut steps = Vec::with_capacity(list.len());
     for place in list {
@@ -168,13 +168,13 @@ fn plan(
                 place.0, place.1
             );
         }
-        steps.push(Step { place, from, to: within });
+        steps.push(OffsetReset { place, from, to: within });
     }
     Ok(steps)
 }
 
 /// Commits from outside of the group, which the coordinator allows while it is empty.
-fn commit(cluster: &mut Cluster, coordinator: i32, group: &str, steps: &[Step]) -> anyhow::Result<()> {
+fn commit(cluster: &mut Cluster, coordinator: i32, group: &str, steps: &[OffsetReset]) -> anyhow::Result<()> {
     let (code, place) = until_ready(|| {
         let mut topics: Vec<offset_commit::Topic<'_>> = Vec::new();
         for step in steps {
@@ -205,7 +205,7 @@ fn commit(cluster: &mut Cluster, coordinator: i32, group: &str, steps: &[Step]) 
     Ok(())
 }
 
-fn show(args: &ResetArgs, steps: &[Step], look: Look) {
+fn show(args: &ResetArgs, steps: &[OffsetReset], look: OutputFormat) {
     if args.export {
         for step in steps {
             println!("{},{},{}", step.place.0, step.place.1, step.to);
@@ -218,7 +218,7 @@ fn show(args: &ResetArgs, steps: &[Step], look: Look) {
         let group = args.group().into();
         print_json([("group", group), ("executed", args.execute.into()), ("partitions", partitions.into())]);
     } else {
-        let row = |s: &Step| {
+        let row = |s: &OffsetReset| {
             let from = s.from.map_or("-".to_owned(), |offset| offset.to_string());
             vec![s.place.0.clone(), s.place.1.to_string(), from, s.to.to_string()]
         };

@@ -6,15 +6,15 @@ use perf::load::client::ClientError;
 use perf::load::clock::wall_ms;
 use wire::{ApiKey, ErrorCode, consumer_group_describe, describe_groups, offset_fetch};
 
-use super::parts::{Parts, parts_of};
-use crate::cli::age;
-use crate::cli::cluster::{Cluster, Place, TopicInfo, refused, until_ready};
+use super::assignment::{AssignedPartitions, parts_of};
+use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused, until_ready};
+use crate::cli::time_lag;
 
 /// The newest OffsetFetch that names topics; later ones want ids.
 const OFFSET_FETCH_BY_NAME: i16 = 9;
 
 /// A group.
-pub(super) struct View {
+pub(super) struct GroupDescription {
     pub(super) group: String,
     pub(super) coordinator: i32,
     pub(super) address: String,
@@ -24,7 +24,7 @@ pub(super) struct View {
     pub(super) kind: &'static str,
     pub(super) assignor: String,
     pub(super) members: Vec<Member>,
-    pub(super) rows: Vec<Row>,
+    pub(super) rows: Vec<PartitionProgress>,
 }
 
 /// A member and its part.
@@ -33,11 +33,11 @@ pub(super) struct Member {
     pub(super) instance: Option<String>,
     pub(super) client_id: String,
     pub(super) host: String,
-    pub(super) parts: Parts,
+    pub(super) parts: AssignedPartitions,
 }
 
 /// A partition that the group has committed, or that a member has.
-pub(super) struct Row {
+pub(super) struct PartitionProgress {
     pub(super) topic: String,
     pub(super) partition: i32,
     pub(super) committed: Option<i64>,
@@ -50,7 +50,7 @@ pub(super) struct Row {
     pub(super) member: Option<usize>,
 }
 
-impl View {
+impl GroupDescription {
     /// Records not read yet, of partitions where that is known; `None` if it is of none of them.
     pub(super) fn lag(&self) -> Option<i64> {
         let known: Vec<i64> = self.rows.iter().filter_map(|row| row.lag).collect();
@@ -64,7 +64,7 @@ impl View {
 }
 
 /// Looks at a group from all sides.
-pub(super) fn view(cluster: &mut Cluster, group: &str) -> Result<View, ClientError> {
+pub(super) fn view(cluster: &mut Cluster, group: &str) -> Result<GroupDescription, ClientError> {
     let coordinator = cluster.coordinator(group)?;
     let mut view = match of_new_protocol(cluster, coordinator, group)? {
         Some(view) => view,
@@ -72,8 +72,8 @@ pub(super) fn view(cluster: &mut Cluster, group: &str) -> Result<View, ClientErr
     };
     view.address = cluster.address(coordinator).to_owned();
     let committed = committed(cluster, coordinator, group)?;
-    let mut places: BTreeSet<Place> = committed.keys().cloned().collect();
-    let mut owners: HashMap<Place, usize> = HashMap::new();
+    let mut places: BTreeSet<NamedPartition> = committed.keys().cloned().collect();
+    let mut owners: HashMap<NamedPartition, usize> = HashMap::new();
     for (at, member) in view.members.iter().enumerate() {
         for (topic, partitions) in &member.parts {
             for partition in partitions {
@@ -88,14 +88,14 @@ pub(super) fn view(cluster: &mut Cluster, group: &str) -> Result<View, ClientErr
 
 fn rows(
     cluster: &mut Cluster,
-    places: BTreeSet<Place>,
-    committed: &BTreeMap<Place, i64>,
-    owners: &HashMap<Place, usize>,
-) -> Result<Vec<Row>, ClientError> {
+    places: BTreeSet<NamedPartition>,
+    committed: &BTreeMap<NamedPartition, i64>,
+    owners: &HashMap<NamedPartition, usize>,
+) -> Result<Vec<PartitionProgress>, ClientError> {
     let names: BTreeSet<String> = places.iter().map(|(topic, _)| topic.clone()).collect();
     let names: Vec<String> = names.into_iter().collect();
     let topics: Vec<TopicInfo> = if names.is_empty() { Vec::new() } else { cluster.topics(Some(&names))? };
-    let list: Vec<Place> = places.iter().cloned().collect();
+    let list: Vec<NamedPartition> = places.iter().cloned().collect();
     let starts = cluster.offsets(&topics, &list, wire::list_offsets::EARLIEST)?;
     let ends = cluster.offsets(&topics, &list, wire::list_offsets::LATEST)?;
     let mut waiting = HashMap::new();
@@ -108,9 +108,9 @@ fn rows(
             waiting.insert(place.clone(), start.max(*at));
         }
     }
-    let written = age::written_at(cluster, &topics, &waiting)?;
+    let written = time_lag::written_at(cluster, &topics, &waiting)?;
     let now = wall_ms();
-    let row = |place: Place| {
+    let row = |place: NamedPartition| {
         let (committed, end) = (committed.get(&place).copied(), ends.known(&place));
         let start = starts.known(&place);
         // What lies below the log start is gone: nobody can read it any more.
@@ -122,7 +122,16 @@ fn rows(
             None => None,
         };
         let member = owners.get(&place).copied();
-        Row { topic: place.0, partition: place.1, committed, start, end, lag, lag_seconds, member }
+        PartitionProgress {
+            topic: place.0,
+            partition: place.1,
+            committed,
+            start,
+            end,
+            lag,
+            lag_seconds,
+            member,
+        }
     };
     Ok(list.into_iter().map(row).collect())
 }
@@ -132,7 +141,7 @@ pub(in crate::cli) fn committed(
     cluster: &mut Cluster,
     coordinator: i32,
     group: &str,
-) -> Result<BTreeMap<Place, i64>, ClientError> {
+) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
     let (code, found) = until_ready(|| {
         let one = offset_fetch::Group { group_id: group, topics: None, ..offset_fetch::Group::default() };
         let request = offset_fetch::Request {
@@ -184,7 +193,7 @@ pub(super) fn state(
     }
 }
 
-fn of_classic(cluster: &mut Cluster, coordinator: i32, group: &str) -> Result<View, ClientError> {
+fn of_classic(cluster: &mut Cluster, coordinator: i32, group: &str) -> Result<GroupDescription, ClientError> {
     let (code, view) = until_ready(|| {
         let request = describe_groups::Request { groups: vec![group], ..describe_groups::Request::default() };
         let answer: describe_groups::Response<'_> = cluster.node(coordinator)?.call(&request)?;
@@ -201,7 +210,7 @@ fn of_classic(cluster: &mut Cluster, coordinator: i32, group: &str) -> Result<Vi
         };
         // Before version 6 a group that does not exist is "Dead".
         let code = if found.group_state == "Dead" { ErrorCode::GroupIdNotFound } else { found.error_code };
-        let view = View {
+        let view = GroupDescription {
             group: group.to_owned(),
             coordinator,
             address: String::new(),
@@ -224,7 +233,7 @@ fn of_new_protocol(
     cluster: &mut Cluster,
     coordinator: i32,
     group: &str,
-) -> Result<Option<View>, ClientError> {
+) -> Result<Option<GroupDescription>, ClientError> {
     if cluster.node(coordinator)?.versions().of(ApiKey::ConsumerGroupDescribe).is_none() {
         return Ok(None);
     }
@@ -237,7 +246,7 @@ fn of_new_protocol(
         let Some(found) = answer.groups.into_iter().next() else {
             return Ok((ErrorCode::GroupIdNotFound, None));
         };
-        let parts = |a: consumer_group_describe::Assignment<'_>| -> Parts {
+        let parts = |a: consumer_group_describe::Assignment<'_>| -> AssignedPartitions {
             a.topic_partitions.into_iter().map(|t| (t.topic_name.into_owned(), t.partitions)).collect()
         };
         let member = |m: consumer_group_describe::Member<'_>| Member {
@@ -247,7 +256,7 @@ fn of_new_protocol(
             host: m.client_host.into_owned(),
             parts: parts(m.assignment),
         };
-        let view = View {
+        let view = GroupDescription {
             group: group.to_owned(),
             coordinator,
             address: String::new(),

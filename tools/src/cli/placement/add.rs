@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use super::Pace;
+use super::ReassignmentArgs;
 use super::decommission::{CORDONED, cordon};
 use super::execute::{LOOK_EVERY, patiently};
 use super::rebalance::spread;
 use crate::cli::cluster::Cluster;
-use crate::cli::config::change::Change;
+use crate::cli::config::change::ConfigChange;
 use crate::cli::exit;
-use crate::cli::output::Look;
+use crate::cli::output::OutputFormat;
 
 /// `ringlog cluster add`
 #[derive(Args, Clone, Debug)]
@@ -25,11 +25,11 @@ pub(in crate::cli) struct AddArgs {
     #[arg(long, value_name = "SECONDS", default_value_t = 120)]
     wait: u32,
     #[command(flatten)]
-    pace: Pace,
+    pace: ReassignmentArgs,
 }
 
 /// Runs the command; the exit code.
-pub(in crate::cli) fn run(cluster: &mut Cluster, args: &AddArgs, look: Look) -> anyhow::Result<u8> {
+pub(in crate::cli) fn run(cluster: &mut Cluster, args: &AddArgs, look: OutputFormat) -> anyhow::Result<u8> {
     let (node, stop) = (args.node, perf::stop::on_signal()?);
     let give_up = Instant::now() + Duration::from_secs(args.wait.into());
     let how = format!("start it with `ringlog cluster join HOST:PORT --id {node} …`");
@@ -45,7 +45,7 @@ pub(in crate::cli) fn run(cluster: &mut Cluster, args: &AddArgs, look: Look) -> 
         patiently(cluster, |cluster| cluster.topics(Some(&[])).map(drop))?;
     }
     if !args.pace.dry_run {
-        cordon(cluster, node, &[Change::delete(CORDONED)])?;
+        cordon(cluster, node, &[ConfigChange::delete(CORDONED)])?;
     }
     spread(cluster, args.pace, look, &stop)
 }

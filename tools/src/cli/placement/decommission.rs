@@ -10,16 +10,16 @@ use engine::controller::balance::{RebalancePlan, plan_decommission};
 use wire::ErrorCode;
 use wire::describe_configs::RESOURCE_BROKER;
 
-use super::Pace;
-use super::execute::{End, LOOK_EVERY, execute, patiently};
+use super::ReassignmentArgs;
+use super::execute::{LOOK_EVERY, PlanOutcome, execute, patiently};
 use super::rebalance::{clean_up, told};
-use super::show::Planned;
-use super::survey::{Leaving, Survey, survey};
-use super::vote;
+use super::show::PlanSummary;
+use super::survey::{ClusterSurvey, DepartingBroker, survey};
+use super::voter_handover;
 use crate::cli::cluster::Cluster;
-use crate::cli::config::change::{Change, apply};
+use crate::cli::config::change::{ConfigChange, apply};
 use crate::cli::config::settings::Resource;
-use crate::cli::output::{Look, print_json};
+use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::terminal_columns;
 
 /// Keeps new replicas off a broker (KIP-1066).
@@ -42,13 +42,17 @@ pub(in crate::cli) struct DecommissionArgs {
     #[arg(long)]
     fewer_replicas: bool,
     #[command(flatten)]
-    pace: Pace,
+    pace: ReassignmentArgs,
 }
 
 /// Runs the command; the exit code.
-pub(in crate::cli) fn run(cluster: &mut Cluster, args: &DecommissionArgs, look: Look) -> anyhow::Result<u8> {
+pub(in crate::cli) fn run(
+    cluster: &mut Cluster,
+    args: &DecommissionArgs,
+    look: OutputFormat,
+) -> anyhow::Result<u8> {
     let (node, rate) = (args.node, args.pace.throttle);
-    let leaving = Leaving { node, fewer_replicas: args.fewer_replicas };
+    let leaving = DepartingBroker { node, fewer_replicas: args.fewer_replicas };
     let stop = perf::stop::on_signal()?;
     let first = patiently(cluster, |cluster| survey(cluster, Some(leaving)))?;
     if first.members.iter().all(|member| member.node != NodeId(node)) {
@@ -56,15 +60,15 @@ pub(in crate::cli) fn run(cluster: &mut Cluster, args: &DecommissionArgs, look: 
     }
     let plan = plan_decommission(&first.members, &first.holdings);
     check(&first, &plan, node)?;
-    let planned = Planned { survey: &first, moves: &plan.moves, rate };
+    let planned = PlanSummary { survey: &first, moves: &plan.moves, rate };
     if !look.is_json() {
         print!("{}", planned.text(terminal_columns()));
     }
     let end = match args.pace.dry_run {
-        true => End::Done,
+        true => PlanOutcome::Done,
         false => leave(cluster, leaving, rate, &stop)?,
     };
-    let executed = !args.pace.dry_run && end == End::Done;
+    let executed = !args.pace.dry_run && end == PlanOutcome::Done;
     if look.is_json() {
         let [partitions, bytes, seconds, brokers] = planned.json();
         print_json([("removed", executed.then_some(node).into()), partitions, bytes, seconds, brokers]);
@@ -78,47 +82,59 @@ pub(in crate::cli) fn run(cluster: &mut Cluster, args: &DecommissionArgs, look: 
 }
 
 /// All of it; a broker that stays after all is open again.
-fn leave(cluster: &mut Cluster, leaving: Leaving, rate: u64, stop: &AtomicBool) -> anyhow::Result<End> {
-    let closed = [Change::set(CORDONED, "*")];
+fn leave(
+    cluster: &mut Cluster,
+    leaving: DepartingBroker,
+    rate: u64,
+    stop: &AtomicBool,
+) -> anyhow::Result<PlanOutcome> {
+    let closed = [ConfigChange::set(CORDONED, "*")];
     cordon(cluster, leaving.node, &closed)?;
     let end = empty(cluster, leaving, rate, stop).and_then(|end| match end {
-        End::Done => forget(cluster, leaving, stop),
-        End::Stopped => Ok(end),
+        PlanOutcome::Done => forget(cluster, leaving, stop),
+        PlanOutcome::Stopped => Ok(end),
     });
-    if !matches!(end, Ok(End::Done)) {
-        cordon(cluster, leaving.node, &[Change::delete(CORDONED)])?;
+    if !matches!(end, Ok(PlanOutcome::Done)) {
+        cordon(cluster, leaving.node, &[ConfigChange::delete(CORDONED)])?;
     }
     end
 }
 
 /// Moves everything away, also what came while the rest was moved.
-fn empty(cluster: &mut Cluster, leaving: Leaving, rate: u64, stop: &AtomicBool) -> anyhow::Result<End> {
+fn empty(
+    cluster: &mut Cluster,
+    leaving: DepartingBroker,
+    rate: u64,
+    stop: &AtomicBool,
+) -> anyhow::Result<PlanOutcome> {
     loop {
-        if clean_up(cluster, stop)? == End::Stopped {
-            return Ok(End::Stopped);
+        if clean_up(cluster, stop)? == PlanOutcome::Stopped {
+            return Ok(PlanOutcome::Stopped);
         }
         let survey = patiently(cluster, |cluster| survey(cluster, Some(leaving)))?;
         let plan = plan_decommission(&survey.members, &survey.holdings);
         check(&survey, &plan, leaving.node)?;
         if plan.before.leaving == 0 {
-            return Ok(End::Done);
+            return Ok(PlanOutcome::Done);
         }
-        if execute(cluster, &survey, &plan.moves, rate, stop)? == End::Stopped {
-            return Ok(End::Stopped);
+        if execute(cluster, &survey, &plan.moves, rate, stop)? == PlanOutcome::Stopped {
+            return Ok(PlanOutcome::Stopped);
         }
     }
 }
 
 /// Waits until the broker is stopped, and has the cluster forget it.
-fn forget(cluster: &mut Cluster, leaving: Leaving, stop: &AtomicBool) -> anyhow::Result<End> {
+fn forget(cluster: &mut Cluster, leaving: DepartingBroker, stop: &AtomicBool) -> anyhow::Result<PlanOutcome> {
     let node = leaving.node;
-    if cluster.members.contains_key(&node) && vote::hand_over(cluster, node, stop)? == End::Stopped {
-        return Ok(End::Stopped);
+    if cluster.members.contains_key(&node)
+        && voter_handover::hand_over(cluster, node, stop)? == PlanOutcome::Stopped
+    {
+        return Ok(PlanOutcome::Stopped);
     }
     let mut is_told = false;
     loop {
         if stop.load(Ordering::Relaxed) {
-            return Ok(End::Stopped);
+            return Ok(PlanOutcome::Stopped);
         }
         patiently(cluster, |cluster| cluster.topics(Some(&[])).map(drop))?;
         if !cluster.members.contains_key(&node) {
@@ -131,11 +147,11 @@ fn forget(cluster: &mut Cluster, leaving: Leaving, stop: &AtomicBool) -> anyhow:
         sleep(LOOK_EVERY);
     }
     patiently(cluster, |cluster| cluster.unregister(node))?;
-    Ok(End::Done)
+    Ok(PlanOutcome::Done)
 }
 
 /// Closes or opens a broker for new replicas. One that is gone gets none anyway, and other brokers than ours may not know of it.
-pub(super) fn cordon(cluster: &mut Cluster, node: i32, changes: &[Change]) -> anyhow::Result<()> {
+pub(super) fn cordon(cluster: &mut Cluster, node: i32, changes: &[ConfigChange]) -> anyhow::Result<()> {
     if !cluster.members.contains_key(&node) {
         return Ok(());
     }
@@ -150,7 +166,7 @@ pub(super) fn cordon(cluster: &mut Cluster, node: i32, changes: &[Change]) -> an
 }
 
 /// What nobody else can have keeps the broker.
-fn check(survey: &Survey, plan: &RebalancePlan, node: i32) -> anyhow::Result<()> {
+fn check(survey: &ClusterSurvey, plan: &RebalancePlan, node: i32) -> anyhow::Result<()> {
     let name = |at: &usize| format!("{}/{}", survey.places[*at].0, survey.places[*at].1);
     if let Some(first) = plan.stuck.first() {
         let topics: BTreeSet<&str> = plan.stuck.iter().map(|at| survey.places[*at].0.as_str()).collect();

@@ -10,11 +10,11 @@ use engine::controller::balance::{PartitionMove, steps};
 use perf::load::client::ClientError;
 use perf::report::units;
 
-use super::survey::Survey;
-use super::throttle::{Copied, Throttle};
-use crate::cli::cluster::{Cluster, Place};
+use super::survey::ClusterSurvey;
+use super::throttle::{Throttle, ThrottledMove};
+use crate::cli::cluster::{Cluster, NamedPartition};
 use crate::cli::elect;
-use crate::cli::reassign::{Moves, Wanted, moves, reassign};
+use crate::cli::reassign::{OngoingReassignment, ReassignmentTargets, moves, reassign};
 use crate::cli::table::counted;
 
 /// How often the cluster is asked what is on its way.
@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_mins(1);
 
 /// How it ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum End {
+pub(super) enum PlanOutcome {
     Done,
     /// Somebody wished so: what was under way is taken back.
     Stopped,
@@ -34,18 +34,18 @@ pub(super) enum End {
 /// Makes the moves.
 pub(super) fn execute(
     cluster: &mut Cluster,
-    survey: &Survey,
+    survey: &ClusterSurvey,
     planned: &[PartitionMove],
     rate: u64,
     stop: &AtomicBool,
-) -> anyhow::Result<End> {
-    let (mut throttle, mut end) = (Throttle::of(rate), Ok(End::Done));
+) -> anyhow::Result<PlanOutcome> {
+    let (mut throttle, mut end) = (Throttle::of(rate), Ok(PlanOutcome::Done));
     let steps = steps(&survey.holdings, planned);
     for (number, step) in (1..).zip(&steps) {
         let bytes = units::bytes(step.iter().map(|one| one.bytes).sum());
         eprintln!("step {number} of {}: {}, {bytes}", steps.len(), counted(step.len(), "partition"));
         end = take(cluster, survey, step, &mut throttle, stop);
-        if !matches!(end, Ok(End::Done)) {
+        if !matches!(end, Ok(PlanOutcome::Done)) {
             let back = step.iter().map(|one| (survey.places[one.input_index].clone(), None)).collect();
             take_back(cluster, &back)?;
             break;
@@ -58,49 +58,49 @@ pub(super) fn execute(
 /// One step, to its end.
 fn take(
     cluster: &mut Cluster,
-    survey: &Survey,
+    survey: &ClusterSurvey,
     step: &[PartitionMove],
     throttle: &mut Throttle,
     stop: &AtomicBool,
-) -> anyhow::Result<End> {
-    let copies: Vec<Copied<'_>> =
+) -> anyhow::Result<PlanOutcome> {
+    let copies: Vec<ThrottledMove<'_>> =
         step.iter().filter(|one| one.bytes > 0).map(|one| copied(survey, one)).collect();
     patiently(cluster, |cluster| throttle.limit(cluster, &copies))?;
-    let wanted: Wanted = step
+    let wanted: ReassignmentTargets = step
         .iter()
         .map(|one| (survey.places[one.input_index].clone(), Some(numbers(&one.replicas))))
         .collect();
     patiently(cluster, |cluster| reassign(cluster, &wanted))?;
-    let is_ours = |place: &Place| wanted.contains_key(place);
-    if until_still(cluster, stop, is_ours)? == End::Stopped {
-        return Ok(End::Stopped);
+    let is_ours = |place: &NamedPartition| wanted.contains_key(place);
+    if until_still(cluster, stop, is_ours)? == PlanOutcome::Stopped {
+        return Ok(PlanOutcome::Stopped);
     }
     // Whoever should lead does so now, not when the cluster looks for such the next time.
-    let places: Vec<Place> = wanted.into_keys().collect();
+    let places: Vec<NamedPartition> = wanted.into_keys().collect();
     patiently(cluster, |cluster| elect::prefer(cluster, &places))?;
-    Ok(End::Done)
+    Ok(PlanOutcome::Done)
 }
 
 /// Waits until none of these is on its way.
 pub(super) fn until_still(
     cluster: &mut Cluster,
     stop: &AtomicBool,
-    is_meant: impl Fn(&Place) -> bool,
-) -> anyhow::Result<End> {
+    is_meant: impl Fn(&NamedPartition) -> bool,
+) -> anyhow::Result<PlanOutcome> {
     loop {
         if stop.load(Ordering::Relaxed) {
-            return Ok(End::Stopped);
+            return Ok(PlanOutcome::Stopped);
         }
-        let under_way: HashMap<Place, Moves> = patiently(cluster, moves)?;
+        let under_way: HashMap<NamedPartition, OngoingReassignment> = patiently(cluster, moves)?;
         if !under_way.keys().any(&is_meant) {
-            return Ok(End::Done);
+            return Ok(PlanOutcome::Done);
         }
         sleep(LOOK_EVERY);
     }
 }
 
 /// Has partitions stay where they were.
-pub(super) fn take_back(cluster: &mut Cluster, wanted: &Wanted) -> Result<(), ClientError> {
+pub(super) fn take_back(cluster: &mut Cluster, wanted: &ReassignmentTargets) -> Result<(), ClientError> {
     patiently(cluster, |cluster| reassign(cluster, wanted))
 }
 
@@ -126,10 +126,10 @@ pub(super) fn patiently<T>(
     }
 }
 
-fn copied<'a>(survey: &'a Survey, one: &PartitionMove) -> Copied<'a> {
+fn copied<'a>(survey: &'a ClusterSurvey, one: &PartitionMove) -> ThrottledMove<'a> {
     let ((topic, partition), holding) = (&survey.places[one.input_index], &survey.holdings[one.input_index]);
     let to = one.replicas.iter().copied().filter(|node| !holding.replicas.contains(node));
-    Copied {
+    ThrottledMove {
         topic,
         partition: *partition,
         from: numbers(&holding.replicas),

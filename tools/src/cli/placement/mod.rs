@@ -19,11 +19,11 @@ pub(super) mod rebalance;
 mod show;
 mod survey;
 mod throttle;
-mod vote;
+mod voter_handover;
 
 /// What all of them take.
 #[derive(clap::Args, Clone, Copy, Debug)]
-pub(super) struct Pace {
+pub(super) struct ReassignmentArgs {
     /// Replication throttle per broker, in bytes per second; 0 means unlimited. It is removed when the command ends
     #[arg(long, value_name = "BYTES", default_value_t = 20_000_000)]
     throttle: u64,

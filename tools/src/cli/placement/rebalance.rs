@@ -5,14 +5,14 @@ use std::sync::atomic::AtomicBool;
 use clap::Args;
 use engine::controller::balance::plan;
 
-use super::Pace;
-use super::execute::{End, execute, patiently, take_back, until_still};
-use super::show::Planned;
+use super::ReassignmentArgs;
+use super::execute::{PlanOutcome, execute, patiently, take_back, until_still};
+use super::show::PlanSummary;
 use super::survey::survey;
 use super::throttle;
 use crate::cli::cluster::Cluster;
 use crate::cli::exit;
-use crate::cli::output::{Look, print_json};
+use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::reassign::moves;
 use crate::cli::table::{counted, terminal_columns};
 
@@ -26,7 +26,7 @@ reassignments to finish and removes the throttles that it left behind.";
 #[command(after_help = ABOUT_STOPPING)]
 pub(in crate::cli) struct RebalanceArgs {
     #[command(flatten)]
-    pace: Pace,
+    pace: ReassignmentArgs,
     /// Cancel all reassignments and remove the topic and cluster-wide replication throttles, including those of other
     /// tools
     #[arg(long, conflicts_with = "dry_run")]
@@ -34,7 +34,11 @@ pub(in crate::cli) struct RebalanceArgs {
 }
 
 /// Runs the command; the exit code.
-pub(in crate::cli) fn run(cluster: &mut Cluster, args: &RebalanceArgs, look: Look) -> anyhow::Result<u8> {
+pub(in crate::cli) fn run(
+    cluster: &mut Cluster,
+    args: &RebalanceArgs,
+    look: OutputFormat,
+) -> anyhow::Result<u8> {
     if args.cancel {
         return cancel(cluster, look);
     }
@@ -43,21 +47,26 @@ pub(in crate::cli) fn run(cluster: &mut Cluster, args: &RebalanceArgs, look: Loo
 }
 
 /// Plans, shows the plan and carries it out; the exit code.
-pub(super) fn spread(cluster: &mut Cluster, pace: Pace, look: Look, stop: &AtomicBool) -> anyhow::Result<u8> {
-    let Pace { throttle: rate, dry_run } = pace;
-    if !dry_run && clean_up(cluster, stop)? == End::Stopped {
+pub(super) fn spread(
+    cluster: &mut Cluster,
+    pace: ReassignmentArgs,
+    look: OutputFormat,
+    stop: &AtomicBool,
+) -> anyhow::Result<u8> {
+    let ReassignmentArgs { throttle: rate, dry_run } = pace;
+    if !dry_run && clean_up(cluster, stop)? == PlanOutcome::Stopped {
         return Ok(exit::INTERRUPTED);
     }
     let survey = patiently(cluster, |cluster| survey(cluster, None))?;
     let plan = plan(&survey.members, &survey.holdings);
-    let planned = Planned { survey: &survey, moves: &plan.moves, rate };
+    let planned = PlanSummary { survey: &survey, moves: &plan.moves, rate };
     if !look.is_json() {
         print!("{}", planned.text(terminal_columns()));
     }
-    let end = if dry_run { End::Done } else { execute(cluster, &survey, &plan.moves, rate, stop)? };
+    let end = if dry_run { PlanOutcome::Done } else { execute(cluster, &survey, &plan.moves, rate, stop)? };
     if look.is_json() {
         let [partitions, bytes, seconds, brokers] = planned.json();
-        let executed = !dry_run && end == End::Done;
+        let executed = !dry_run && end == PlanOutcome::Done;
         print_json([("executed", executed.into()), partitions, bytes, seconds, brokers]);
     }
     if dry_run {
@@ -67,10 +76,10 @@ pub(super) fn spread(cluster: &mut Cluster, pace: Pace, look: Look, stop: &Atomi
 }
 
 /// Says that it was stopped; the exit code.
-pub(super) fn told(end: End) -> u8 {
+pub(super) fn told(end: PlanOutcome) -> u8 {
     match end {
-        End::Done => 0,
-        End::Stopped => {
+        PlanOutcome::Done => 0,
+        PlanOutcome::Stopped => {
             eprintln!("interrupted: this run's unfinished reassignments were cancelled; rerun to continue");
             exit::INTERRUPTED
         }
@@ -78,7 +87,7 @@ pub(super) fn told(end: End) -> u8 {
 }
 
 /// Waits for what others have set on its way, and removes limits that are left of it.
-pub(super) fn clean_up(cluster: &mut Cluster, stop: &AtomicBool) -> anyhow::Result<End> {
+pub(super) fn clean_up(cluster: &mut Cluster, stop: &AtomicBool) -> anyhow::Result<PlanOutcome> {
     let under_way = patiently(cluster, moves)?.len();
     if under_way > 0 {
         eprintln!(
@@ -86,19 +95,19 @@ pub(super) fn clean_up(cluster: &mut Cluster, stop: &AtomicBool) -> anyhow::Resu
              with `ringlog cluster rebalance --cancel`",
             counted(under_way, "partition")
         );
-        if until_still(cluster, stop, |_| true)? == End::Stopped {
-            return Ok(End::Stopped);
+        if until_still(cluster, stop, |_| true)? == PlanOutcome::Stopped {
+            return Ok(PlanOutcome::Stopped);
         }
     }
     if patiently(cluster, throttle::remove_leftovers)? {
         eprintln!("removed the replication throttles of an interrupted run");
     }
-    Ok(End::Done)
+    Ok(PlanOutcome::Done)
 }
 
-fn cancel(cluster: &mut Cluster, look: Look) -> anyhow::Result<u8> {
+fn cancel(cluster: &mut Cluster, look: OutputFormat) -> anyhow::Result<u8> {
     let under_way = patiently(cluster, moves)?.into_keys();
-    let back: crate::cli::reassign::Wanted = under_way.map(|place| (place, None)).collect();
+    let back: crate::cli::reassign::ReassignmentTargets = under_way.map(|place| (place, None)).collect();
     if !back.is_empty() {
         take_back(cluster, &back)?;
     }
@@ -107,12 +116,12 @@ fn cancel(cluster: &mut Cluster, look: Look) -> anyhow::Result<u8> {
         eprintln!("removed the replication throttles");
     }
     match look {
-        Look::Json => {
+        OutputFormat::Json => {
             let names = back.keys().map(|(topic, partition)| format!("{topic}/{partition}"));
             let names: Vec<_> = names.collect();
             print_json([("cancelled", names.into()), ("throttles_removed", throttles_removed.into())]);
         }
-        Look::Text => println!("cancelled the reassignment of {}", counted(back.len(), "partition")),
+        OutputFormat::Text => println!("cancelled the reassignment of {}", counted(back.len(), "partition")),
     }
     Ok(0)
 }

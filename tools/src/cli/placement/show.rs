@@ -8,28 +8,28 @@ use perf::report::units;
 use serde_json::{Value, json};
 
 use super::execute::numbers;
-use super::survey::Survey;
+use super::survey::ClusterSurvey;
 use crate::cli::table::{counted, table_within};
 
 /// Moves that are named for people; programs get all of them.
 const ROWS_MAX: usize = 20;
 
 /// What has to move.
-pub(super) struct Planned<'a> {
-    pub(super) survey: &'a Survey,
+pub(super) struct PlanSummary<'a> {
+    pub(super) survey: &'a ClusterSurvey,
     pub(super) moves: &'a [PartitionMove],
     /// Bytes a second; 0 is no limit.
     pub(super) rate: u64,
 }
 
 /// What a broker has.
-struct Load {
+struct BrokerLoad {
     bytes: u64,
     replicas: usize,
     leads: usize,
 }
 
-impl Planned<'_> {
+impl PlanSummary<'_> {
     fn bytes(&self) -> u64 {
         self.moves.iter().map(|one| one.bytes).sum()
     }
@@ -125,9 +125,9 @@ impl Planned<'_> {
     }
 }
 
-fn load(holdings: &[PlannerPartition], node: NodeId) -> Load {
+fn load(holdings: &[PlannerPartition], node: NodeId) -> BrokerLoad {
     let held = || holdings.iter().filter(|holding| holding.replicas.contains(&node));
-    Load {
+    BrokerLoad {
         bytes: held().map(|holding| holding.bytes).sum(),
         replicas: held().count(),
         leads: held().filter(|holding| holding.replicas.first() == Some(&node)).count(),
@@ -154,14 +154,14 @@ mod tests {
             is_fixed: false,
             may_shrink: false,
         };
-        let survey = Survey {
+        let survey = ClusterSurvey {
             members: vec![member(1), member(2)],
             holdings: vec![holding; 2],
             places: vec![("orders".to_owned(), 0), ("orders".to_owned(), 1)],
             leaderless: Vec::new(),
         };
         let plan = plan(&survey.members, &survey.holdings);
-        let planned = Planned { survey: &survey, moves: &plan.moves, rate: 20_000_000 };
+        let planned = PlanSummary { survey: &survey, moves: &plan.moves, rate: 20_000_000 };
         let expected = "\
 BROKER  RACK  BYTES                 REPLICAS  LEADERS
 1       -     76.3 MiB -> 38.1 MiB  2 -> 1    2 -> 1
@@ -177,7 +177,7 @@ orders  0          1     2   38.1 MiB
             (&json!([2]), json!(40_000_000), json!(2))
         );
         assert_eq!((&brokers[1]["replicas"], &brokers[1]["new_replicas"]), (&json!(0), &json!(1)));
-        let nothing = Planned { moves: &[], ..planned }.text(None);
+        let nothing = PlanSummary { moves: &[], ..planned }.text(None);
         assert!(nothing.ends_with("\nno partitions need to move\n"), "{nothing}");
     }
 }

@@ -7,26 +7,26 @@ use engine::controller::balance::{BrokerAvailability, PlannerBroker, PlannerPart
 use perf::load::client::ClientError;
 use wire::{ApiKey, describe_log_dirs};
 
-use crate::cli::cluster::{Cluster, PartitionInfo, Place, refused};
-use crate::cli::reassign::{Moves, moves};
+use crate::cli::cluster::{Cluster, NamedPartition, PartitionInfo, refused};
+use crate::cli::reassign::{OngoingReassignment, moves};
 
 /// Topics whose number of replicas follows that of the brokers by itself.
 const SIZED_BY_BROKERS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 
 /// What leaves the cluster.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Leaving {
+pub(super) struct DepartingBroker {
     pub(super) node: i32,
     /// Whether partitions may have fewer replicas where too few brokers are left.
     pub(super) fewer_replicas: bool,
 }
 
 /// A cluster at one moment.
-pub(super) struct Survey {
+pub(super) struct ClusterSurvey {
     pub(super) members: Vec<PlannerBroker>,
     pub(super) holdings: Vec<PlannerPartition>,
     /// The names of the partitions, in the order of `holdings`.
-    pub(super) places: Vec<Place>,
+    pub(super) places: Vec<NamedPartition>,
     /// Partitions that nobody leads, by their place there.
     pub(super) leaderless: Vec<usize>,
 }
@@ -39,7 +39,10 @@ struct Disk {
 }
 
 /// Asks the brokers.
-pub(super) fn survey(cluster: &mut Cluster, leaving: Option<Leaving>) -> Result<Survey, ClientError> {
+pub(super) fn survey(
+    cluster: &mut Cluster,
+    leaving: Option<DepartingBroker>,
+) -> Result<ClusterSurvey, ClientError> {
     let topics = cluster.topics(None)?;
     let away = cluster.out_of_reach(&topics)?;
     let moves = moves(cluster)?;
@@ -85,17 +88,21 @@ pub(super) fn survey(cluster: &mut Cluster, leaving: Option<Leaving>) -> Result<
             places.push(place);
         }
     }
-    Ok(Survey { members, holdings, places, leaderless })
+    Ok(ClusterSurvey { members, holdings, places, leaderless })
 }
 
 /// Who shall have a partition, also while replicas are on their way.
-fn wanted(partition: &PartitionInfo, moving: Option<&Moves>) -> Vec<NodeId> {
+fn wanted(partition: &PartitionInfo, moving: Option<&OngoingReassignment>) -> Vec<NodeId> {
     let stays = |node: &i32| moving.is_none_or(|moves| !moves.removing.contains(node));
     partition.replicas.iter().copied().filter(stays).map(NodeId).collect()
 }
 
 /// What a broker tells of its disk. The largest replica says what a partition takes: others may not have all of it yet.
-fn disk(cluster: &mut Cluster, node: i32, sizes: &mut HashMap<Place, u64>) -> Result<Disk, ClientError> {
+fn disk(
+    cluster: &mut Cluster,
+    node: i32,
+    sizes: &mut HashMap<NamedPartition, u64>,
+) -> Result<Disk, ClientError> {
     let client = cluster.node(node)?;
     if client.versions().of(ApiKey::DescribeLogDirs).is_none() {
         return Ok(Disk::default());

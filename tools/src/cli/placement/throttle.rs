@@ -10,7 +10,7 @@ use wire::ErrorCode;
 use wire::describe_configs::{RESOURCE_BROKER, RESOURCE_TOPIC};
 
 use crate::cli::cluster::Cluster;
-use crate::cli::config::change::{Change, apply};
+use crate::cli::config::change::{ConfigChange, apply};
 use crate::cli::config::settings::{Resource, Setting, is_set, settings};
 
 /// Set cluster-wide, because a broker that is down when the moves end would keep a rate of its own.
@@ -23,10 +23,10 @@ const LISTS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.rep
 const MARKER: &str = "2147483647:";
 
 /// The leader's and the follower's value of `RATES` or `LISTS`; empty if not set.
-type Values = [String; 2];
+type ThrottleValues = [String; 2];
 
 /// A partition that is being reassigned, with the brokers that send and receive it.
-pub(super) struct Copied<'a> {
+pub(super) struct ThrottledMove<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) from: Vec<i32>,
@@ -39,7 +39,7 @@ pub(super) struct Throttle {
     /// Bytes per second; 0 is unlimited.
     rate: u64,
     /// The rates to restore, once this run has replaced them.
-    previous_rates: Option<Values>,
+    previous_rates: Option<ThrottleValues>,
     topics: BTreeSet<String>,
 }
 
@@ -49,7 +49,11 @@ impl Throttle {
     }
 
     /// Throttles these reassignments in place of those of the previous step.
-    pub(super) fn limit(&mut self, cluster: &mut Cluster, copies: &[Copied<'_>]) -> Result<(), ClientError> {
+    pub(super) fn limit(
+        &mut self,
+        cluster: &mut Cluster,
+        copies: &[ThrottledMove<'_>],
+    ) -> Result<(), ClientError> {
         if self.rate == 0 || copies.is_empty() {
             return Ok(());
         }
@@ -60,7 +64,7 @@ impl Throttle {
             }
             self.previous_rates = Some(previous);
         }
-        let marker = format!("{MARKER}{}", u8::from(self.previous_rates == Some(Values::default())));
+        let marker = format!("{MARKER}{}", u8::from(self.previous_rates == Some(ThrottleValues::default())));
         let topics: BTreeSet<String> = copies.iter().map(|copied| copied.topic.to_owned()).collect();
         for topic in &topics {
             let mut entries = [marker.clone(), marker.clone()];
@@ -88,7 +92,7 @@ impl Throttle {
 
     fn retain_topics(&mut self, cluster: &mut Cluster, kept: &BTreeSet<String>) -> Result<(), ClientError> {
         for topic in &self.topics - kept {
-            replace_own_entries(cluster, &topic, &Values::default())?;
+            replace_own_entries(cluster, &topic, &ThrottleValues::default())?;
             self.topics.remove(&topic);
         }
         Ok(())
@@ -102,7 +106,7 @@ pub(super) fn remove_leftovers(cluster: &mut Cluster) -> Result<bool, ClientErro
         for (_, own) in lists.iter().filter_map(|list| list.split_once(MARKER)) {
             leftovers.topics.insert(topic.name.clone());
             if own.starts_with('1') {
-                leftovers.previous_rates = Some(Values::default());
+                leftovers.previous_rates = Some(ThrottleValues::default());
             }
         }
     }
@@ -112,7 +116,7 @@ pub(super) fn remove_leftovers(cluster: &mut Cluster) -> Result<bool, ClientErro
 
 /// Removes the cluster-wide rates and every topic's lists, an operator's too, and returns whether there were any.
 pub(super) fn remove_all(cluster: &mut Cluster) -> Result<bool, ClientError> {
-    let (topics, unset) = (throttled_topics(cluster)?, Values::default());
+    let (topics, unset) = (throttled_topics(cluster)?, ThrottleValues::default());
     let has_rates = read(cluster, &all_brokers(), RATES)? != unset;
     if has_rates {
         write(cluster, &all_brokers(), RATES, &unset)?;
@@ -123,14 +127,18 @@ pub(super) fn remove_all(cluster: &mut Cluster) -> Result<bool, ClientError> {
     Ok(has_rates || !topics.is_empty())
 }
 
-fn throttled_topics(cluster: &mut Cluster) -> Result<Vec<(Resource, Values)>, ClientError> {
+fn throttled_topics(cluster: &mut Cluster) -> Result<Vec<(Resource, ThrottleValues)>, ClientError> {
     let topics: Vec<Resource> = cluster.topics(None)?.iter().map(|topic| of_topic(&topic.name)).collect();
     let described = settings(cluster, &topics, Some(&LISTS.map(str::to_owned)), false)?;
     let lists = described.iter().map(|(topic, settings)| (topic.clone(), values(topic, settings, LISTS)));
-    Ok(lists.filter(|(_, lists)| *lists != Values::default()).collect())
+    Ok(lists.filter(|(_, lists)| *lists != ThrottleValues::default()).collect())
 }
 
-fn replace_own_entries(cluster: &mut Cluster, topic: &str, entries: &Values) -> Result<(), ClientError> {
+fn replace_own_entries(
+    cluster: &mut Cluster,
+    topic: &str,
+    entries: &ThrottleValues,
+) -> Result<(), ClientError> {
     let topic = of_topic(topic);
     ignore_deleted_topic(read(cluster, &topic, LISTS).and_then(|lists| {
         write(cluster, &topic, LISTS, &[0, 1].map(|side| with_own_entries(&lists[side], &entries[side])))
@@ -145,13 +153,13 @@ fn with_own_entries(list: &str, own: &str) -> String {
     }
 }
 
-fn read(cluster: &mut Cluster, resource: &Resource, names: [&str; 2]) -> Result<Values, ClientError> {
+fn read(cluster: &mut Cluster, resource: &Resource, names: [&str; 2]) -> Result<ThrottleValues, ClientError> {
     let described =
         settings(cluster, std::slice::from_ref(resource), Some(&names.map(str::to_owned)), false)?;
     Ok(described.first().map(|(_, settings)| values(resource, settings, names)).unwrap_or_default())
 }
 
-fn values(resource: &Resource, settings: &[Setting], names: [&str; 2]) -> Values {
+fn values(resource: &Resource, settings: &[Setting], names: [&str; 2]) -> ThrottleValues {
     let find = |name| settings.iter().find(|setting| setting.name == name && is_set(resource, setting));
     names.map(|name| find(name).and_then(|setting| setting.value.clone()).unwrap_or_default())
 }
@@ -160,11 +168,11 @@ fn write(
     cluster: &mut Cluster,
     resource: &Resource,
     names: [&str; 2],
-    values: &Values,
+    values: &ThrottleValues,
 ) -> Result<(), ClientError> {
     let changes = [0, 1].map(|side| match values[side].as_str() {
-        "" => Change::delete(names[side]),
-        value => Change::set(names[side], value),
+        "" => ConfigChange::delete(names[side]),
+        value => ConfigChange::set(names[side], value),
     });
     apply(cluster, resource, &changes, false)
 }

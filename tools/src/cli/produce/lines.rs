@@ -1,16 +1,16 @@
 //! From bytes to lines. One line is held at a time, however long the input is.
 
 use anyhow::bail;
-use perf::text::{Decoding, unmarked_utf16};
+use perf::text::{TextDecoder, unmarked_utf16};
 
-use crate::cli::exit::Usage;
+use crate::cli::exit::UsageError;
 
 /// No topic takes a longer record, and no mistake (an input without a line's end) may fill the memory.
 const LINE_BYTES_MAX: usize = 1 << 30;
 
 /// Where a line ends.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Ends {
+pub(super) enum RecordTerminator {
     /// At `\n` or `\r\n`.
     Lines,
     /// Behind these bytes, and nothing else goes.
@@ -20,9 +20,9 @@ pub(super) enum Ends {
 }
 
 /// Input on its way to lines.
-pub(super) struct Lines {
-    decoding: Decoding,
-    ends: Ends,
+pub(super) struct LineSplitter {
+    decoding: TextDecoder,
+    ends: RecordTerminator,
     /// What has no end yet …
     held: Vec<u8>,
     /// … and how much of it is known to have none.
@@ -31,9 +31,9 @@ pub(super) struct Lines {
     number: u64,
 }
 
-impl Lines {
-    pub(super) fn new(decoding: Decoding, ends: Ends) -> Lines {
-        Lines { decoding, ends, held: Vec::new(), searched: 0, number: 0 }
+impl LineSplitter {
+    pub(super) fn new(decoding: TextDecoder, ends: RecordTerminator) -> LineSplitter {
+        LineSplitter { decoding, ends, held: Vec::new(), searched: 0, number: 0 }
     }
 
     /// Takes the next bytes, or the end, and hands on each line that is complete, with its number.
@@ -58,7 +58,7 @@ impl Lines {
         self.searched = self.held.len();
         if let Err(e) = decoded {
             let says = format!("line {}: {e}; to send the raw bytes, add --format bytes", self.number + 1);
-            return Err(Usage::new(says).into());
+            return Err(UsageError::new(says).into());
         }
         if self.held.len() > LINE_BYTES_MAX {
             bail!("line {} exceeds the limit of {LINE_BYTES_MAX} bytes", self.number + 1);
@@ -67,7 +67,7 @@ impl Lines {
             self.number += 1;
             self.check_first(0, self.held.len())?;
             let mut last = std::mem::take(&mut self.held);
-            if self.ends == Ends::Lines {
+            if self.ends == RecordTerminator::Lines {
                 self.check_old_mac(&last)?;
                 last.pop_if(|byte| *byte == b'\r');
             }
@@ -80,13 +80,13 @@ impl Lines {
     fn next_end(&self, begin: usize) -> Option<(usize, usize)> {
         let from = self.searched.max(begin);
         match &self.ends {
-            Ends::Never => None,
-            Ends::Lines => {
+            RecordTerminator::Never => None,
+            RecordTerminator::Lines => {
                 let at = from + self.held[from..].iter().position(|byte| *byte == b'\n')?;
                 let is_windows = at > begin && self.held[at - 1] == b'\r';
                 Some((at - usize::from(is_windows), at + 1))
             }
-            Ends::Behind(delimiter) => {
+            RecordTerminator::Behind(delimiter) => {
                 // Its beginning may have come before.
                 let from = from.saturating_sub(delimiter.len() - 1).max(begin);
                 let at = self.held[from..].windows(delimiter.len()).position(|bytes| bytes == delimiter)?;
@@ -97,12 +97,12 @@ impl Lines {
 
     /// UTF-16 without a mark would arrive with a zero behind each letter.
     fn check_first(&self, begin: usize, end: usize) -> anyhow::Result<()> {
-        if self.number > 1 || self.ends != Ends::Lines {
+        if self.number > 1 || self.ends != RecordTerminator::Lines {
             return Ok(());
         }
         match unmarked_utf16(&self.held[begin..end]) {
             None => Ok(()),
-            Some(encoding) => Err(Usage::new(format!(
+            Some(encoding) => Err(UsageError::new(format!(
                 "line 1 looks like {encoding} without a byte-order mark: add --encoding {encoding}, \
                  or --format bytes to send the raw bytes"
             ))
@@ -118,7 +118,7 @@ impl Lines {
         }
         let says = "line 1 contains \\r but the input has no \\n: add -D '\\r' if lines end in \\r, or --format \
          bytes if the input is one record";
-        Err(Usage::new(says).into())
+        Err(UsageError::new(says).into())
     }
 }
 
@@ -126,8 +126,8 @@ impl Lines {
 mod tests {
     use super::*;
 
-    fn lines(ends: Ends, input: &[u8], piece: usize) -> anyhow::Result<Vec<(u64, String)>> {
-        let mut lines = Lines::new(Decoding::default(), ends);
+    fn lines(ends: RecordTerminator, input: &[u8], piece: usize) -> anyhow::Result<Vec<(u64, String)>> {
+        let mut lines = LineSplitter::new(TextDecoder::default(), ends);
         let mut found = Vec::new();
         let mut each = |number: u64, bytes: &[u8]| {
             found.push((number, String::from_utf8_lossy(bytes).into_owned()));
@@ -142,15 +142,15 @@ mod tests {
 
     #[test]
     fn lines_end_as_editors_and_options_say() {
-        let cases: [(Ends, &str, &[&str]); 8] = [
-            (Ends::Lines, "a\nb\n", &["a", "b"]),
-            (Ends::Lines, "a\r\nb\r\n", &["a", "b"]),
-            (Ends::Lines, "a\r\nb\r", &["a", "b"]),
-            (Ends::Lines, "\n\nb", &["", "", "b"]),
-            (Ends::Lines, "\u{feff}a\nb", &["a", "b"]),
-            (Ends::Behind(b"\n".to_vec()), "a\r\nb", &["a\r", "b"]),
-            (Ends::Behind(b"--\0".to_vec()), "a-\0--\0b\n--\0", &["a-\0", "b\n"]),
-            (Ends::Never, "a\nb\n", &["a\nb\n"]),
+        let cases: [(RecordTerminator, &str, &[&str]); 8] = [
+            (RecordTerminator::Lines, "a\nb\n", &["a", "b"]),
+            (RecordTerminator::Lines, "a\r\nb\r\n", &["a", "b"]),
+            (RecordTerminator::Lines, "a\r\nb\r", &["a", "b"]),
+            (RecordTerminator::Lines, "\n\nb", &["", "", "b"]),
+            (RecordTerminator::Lines, "\u{feff}a\nb", &["a", "b"]),
+            (RecordTerminator::Behind(b"\n".to_vec()), "a\r\nb", &["a\r", "b"]),
+            (RecordTerminator::Behind(b"--\0".to_vec()), "a-\0--\0b\n--\0", &["a-\0", "b\n"]),
+            (RecordTerminator::Never, "a\nb\n", &["a\nb\n"]),
         ];
         for (ends, input, wanted) in cases {
             for piece in [1, 2, 3, 100] {
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn text_that_is_not_understood_is_refused_with_the_way_out() {
-        let says = |input: &[u8]| lines(Ends::Lines, input, 7).expect_err("no lines").to_string();
+        let says = |input: &[u8]| lines(RecordTerminator::Lines, input, 7).expect_err("no lines").to_string();
         assert!(says(b"k\x001\0:\0v\0\r\0\n\0").contains("--encoding utf-16le"));
         assert!(says(b"\0k\x001\0:\0v\0\r\0\n").contains("--encoding utf-16be"));
         assert!(says(b"a\rb\rc\r").contains(r"-D '\r'"));

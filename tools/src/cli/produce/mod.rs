@@ -10,7 +10,7 @@
 //! If the broker rejects a record, its line is reported and the rest of the batch is resent without it.
 
 mod lines;
-mod partitions;
+mod partitioner;
 mod record;
 mod sender;
 
@@ -20,19 +20,19 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use clap::{Args, ValueEnum};
 use encoding_rs::Encoding;
-use perf::bench::quantity::{AcksWord, CodecWord};
+use perf::bench::quantity::{AcksArg, CodecArg};
 use perf::load::setup::{ask_for_topic, await_topic};
-use perf::text::Decoding;
+use perf::text::TextDecoder;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
 
-use self::lines::{Ends, Lines};
-use self::record::Reading;
+use self::lines::{LineSplitter, RecordTerminator};
+use self::record::RecordParser;
 use self::sender::Sender;
 use super::cluster::Cluster;
-use super::connect::Brokers;
+use super::connect::ConnectionArgs;
 use super::escape::Delimiter;
-use super::exit::{FAILED, Usage};
+use super::exit::{FAILED, UsageError};
 
 /// What was gathered is sent when no further input comes for this long, which the writer of a large pipe may take too …
 const PAUSE: Duration = Duration::from_millis(5);
@@ -47,7 +47,7 @@ const REST: Duration = Duration::from_secs(60);
 #[derive(Args, Clone, Debug)]
 pub struct ProduceArgs {
     #[command(flatten)]
-    brokers: Brokers,
+    brokers: ConnectionArgs,
     /// Topic to produce to
     #[arg(long, short, required_unless_present = "bare", conflicts_with = "bare")]
     topic: Option<String>,
@@ -60,7 +60,7 @@ pub struct ProduceArgs {
     partition: Option<i32>,
     /// Input format
     #[arg(long, short, value_enum, ignore_case = true, default_value = "text")]
-    format: Form,
+    format: InputFormat,
     /// Encoding of input without a byte-order mark, such as windows-1252 or utf-16le [default: no conversion]
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     encoding: Option<&'static Encoding>,
@@ -78,10 +78,10 @@ pub struct ProduceArgs {
     header: Vec<String>,
     /// Required acknowledgements: all, 1 or 0
     #[arg(long, default_value = "all", value_name = "all|1|0", allow_negative_numbers = true)]
-    acks: AcksWord,
+    acks: AcksArg,
     /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(long, short = 'z', default_value = "none", value_name = "CODEC")]
-    compression: CodecWord,
+    compression: CodecArg,
     /// Send empty values as null (tombstones)
     #[arg(long, short = 'Z')]
     null: bool,
@@ -102,7 +102,7 @@ impl ProduceArgs {
 
 /// What the input is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-enum Form {
+enum InputFormat {
     /// Lines of text; handles byte-order marks, UTF-16 and Windows line endings
     Text,
     /// Raw bytes, split at each newline
@@ -127,20 +127,20 @@ pub fn run(args: &ProduceArgs) -> anyhow::Result<u8> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     ask_for_topic(cluster.first(), args.topic())?;
     await_topic(cluster.first(), args.topic(), None)?;
-    let reading = Reading::of(args)?;
+    let reading = RecordParser::of(args)?;
     let mut producer = Producer { reading, sender: Sender::new(cluster, args)? };
     let decoding = match (args.format, args.encoding) {
-        (Form::Bytes | Form::Whole, _) => Decoding::none(),
-        (_, Some(encoding)) => Decoding::from(encoding),
-        (_, None) => Decoding::default(),
+        (InputFormat::Bytes | InputFormat::Whole, _) => TextDecoder::none(),
+        (_, Some(encoding)) => TextDecoder::from(encoding),
+        (_, None) => TextDecoder::default(),
     };
     let ends = match (args.format, &args.delimiter) {
-        (Form::Whole, _) => Ends::Never,
-        (_, Some(delimiter)) if !delimiter.0.is_empty() => Ends::Behind(delimiter.0.clone()),
-        (Form::Bytes, _) => Ends::Behind(vec![b'\n']),
-        _ => Ends::Lines,
+        (InputFormat::Whole, _) => RecordTerminator::Never,
+        (_, Some(delimiter)) if !delimiter.0.is_empty() => RecordTerminator::Behind(delimiter.0.clone()),
+        (InputFormat::Bytes, _) => RecordTerminator::Behind(vec![b'\n']),
+        _ => RecordTerminator::Lines,
     };
-    let mut lines = Lines::new(decoding, ends);
+    let mut lines = LineSplitter::new(decoding, ends);
     let read = producer.read(&mut io::stdin().lock(), &mut lines);
     let (sent, refused) = (producer.sender.sent, producer.sender.refused);
     // A transaction that is not committed is aborted.
@@ -169,14 +169,14 @@ fn comes_within(input: &StdinLock<'_>, time: Duration) -> io::Result<bool> {
 }
 
 struct Producer<'a> {
-    reading: Reading<'a>,
+    reading: RecordParser<'a>,
     sender: Sender<'a>,
 }
 
 impl Producer<'_> {
     /// Sends all lines. Those of a slow writer, such as `tail -f`, do not wait until a batch is full. Lines before one
     /// that cannot be read are sent.
-    fn read(&mut self, input: &mut StdinLock<'_>, lines: &mut Lines) -> anyhow::Result<()> {
+    fn read(&mut self, input: &mut StdinLock<'_>, lines: &mut LineSplitter) -> anyhow::Result<()> {
         let mut since = Instant::now();
         loop {
             let gathered = !self.sender.is_empty();
@@ -202,7 +202,7 @@ impl Producer<'_> {
             });
             if let Err(e) = taken {
                 // The lines before one that cannot be read are as good as without it.
-                if e.chain().any(|cause| cause.is::<Usage>()) {
+                if e.chain().any(|cause| cause.is::<UsageError>()) {
                     self.sender.flush_all()?;
                 }
                 return Err(e);

@@ -9,8 +9,8 @@ use perf::load::clock::wall_ms;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Form, ProduceArgs};
-use crate::cli::exit::Usage;
+use super::{InputFormat, ProduceArgs};
+use crate::cli::exit::UsageError;
 
 /// Names and values; a value may be null.
 pub(super) type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
@@ -46,7 +46,7 @@ impl Record {
 }
 
 /// How lines are read.
-pub(super) struct Reading<'a> {
+pub(super) struct RecordParser<'a> {
     args: &'a ProduceArgs,
     headers: Rc<Headers>,
     lines: u64,
@@ -59,7 +59,7 @@ pub(super) struct Reading<'a> {
 /// An object as `consume -f json` prints it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Envelope {
+struct JsonRecord {
     // Where it was read says nothing about where it goes.
     #[serde(rename = "topic")]
     _topic: Option<String>,
@@ -75,12 +75,12 @@ struct Envelope {
     value: Option<Value>,
     value_base64: Option<String>,
     #[serde(default)]
-    headers: Vec<EnvelopeHeader>,
+    headers: Vec<JsonHeader>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct EnvelopeHeader {
+struct JsonHeader {
     #[serde(default)]
     key: String,
     key_base64: Option<String>,
@@ -93,27 +93,27 @@ fn present<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<V
     Value::deserialize(deserializer).map(Some)
 }
 
-impl<'a> Reading<'a> {
-    pub(super) fn of(args: &'a ProduceArgs) -> anyhow::Result<Reading<'a>> {
+impl<'a> RecordParser<'a> {
+    pub(super) fn of(args: &'a ProduceArgs) -> anyhow::Result<RecordParser<'a>> {
         // kcat and Kafka write NAME=VALUE, rpk NAME:VALUE.
         let split = |h: &String| {
             h.split_once('=').or_else(|| h.split_once(':')).map(|(k, v)| (k.into(), Some(v.into())))
         };
         let headers: Option<Headers> = args.header.iter().map(split).collect();
-        let headers = headers.ok_or_else(|| Usage::new("--header must be NAME=VALUE"))?;
-        Ok(Reading { args, headers: Rc::new(headers), lines: 0, split: 0, is_told: false })
+        let headers = headers.ok_or_else(|| UsageError::new("--header must be NAME=VALUE"))?;
+        Ok(RecordParser { args, headers: Rc::new(headers), lines: 0, split: 0, is_told: false })
     }
 
     /// The record of a line; none where the line is empty and no record can be.
     pub(super) fn record(&mut self, number: u64, line: &[u8]) -> anyhow::Result<Option<Record>> {
         self.lines += 1;
-        if self.args.format == Form::Json {
+        if self.args.format == InputFormat::Json {
             if line.trim_ascii().is_empty() {
                 return Ok(None);
             }
             return self.enveloped(number, line).with_context(|| format!("line {number}")).map(Some);
         }
-        if self.args.format == Form::Text && !self.is_told && std::str::from_utf8(line).is_err() {
+        if self.args.format == InputFormat::Text && !self.is_told && std::str::from_utf8(line).is_err() {
             // A value may be anything; text in a code page would be read as something else.
             eprintln!(
                 "note: line {number} is not UTF-8 and is sent as raw bytes; for text, set --encoding \
@@ -124,7 +124,7 @@ impl<'a> Reading<'a> {
         let delimiter = self.args.key_delimiter.as_ref().map(|d| d.0.as_slice()).filter(|d| !d.is_empty());
         let found = delimiter.and_then(|d| Some((line.windows(d.len()).position(|w| w == d)?, d.len())));
         let decoded = |bytes: &[u8]| {
-            decoded(self.args.format, bytes).map_err(|says| Usage::new(format!("line {number}: {says}")))
+            decoded(self.args.format, bytes).map_err(|says| UsageError::new(format!("line {number}: {says}")))
         };
         let (key, value) = match found {
             Some((at, length)) => (Some(decoded(&line[..at])?), decoded(&line[at + length..])?),
@@ -142,7 +142,7 @@ impl<'a> Reading<'a> {
     }
 
     fn enveloped(&self, number: u64, line: &[u8]) -> anyhow::Result<Record> {
-        let envelope: Envelope = serde_json::from_slice(line).map_err(|e| {
+        let envelope: JsonRecord = serde_json::from_slice(line).map_err(|e| {
             let reason = e.to_string();
             // Its own line and column are of this one line.
             let reason = reason.split(" at line ").next().unwrap_or_default();
@@ -151,25 +151,27 @@ impl<'a> Reading<'a> {
                 _ if e.is_eof() => "expected one complete object per line, as printed by `jq -c`",
                 _ => "expected the output of `consume -f json`; omit --format to send JSON as the value",
             };
-            Usage::new(format!("{reason}; --format json: {way_out}"))
+            UsageError::new(format!("{reason}; --format json: {way_out}"))
         })?;
         let value = match (envelope.value, envelope.value_base64) {
-            (_, Some(exact)) => Some(from_base64(exact.as_bytes()).map_err(Usage::new)?),
+            (_, Some(exact)) => Some(from_base64(exact.as_bytes()).map_err(UsageError::new)?),
             (Some(value), None) => bytes_of(value),
-            (None, None) => return Err(Usage::new("no \"value\" field; use null for a tombstone").into()),
+            (None, None) => {
+                return Err(UsageError::new("no \"value\" field; use null for a tombstone").into());
+            }
         };
         let key = match envelope.key_base64 {
-            Some(exact) => Some(from_base64(exact.as_bytes()).map_err(Usage::new)?),
+            Some(exact) => Some(from_base64(exact.as_bytes()).map_err(UsageError::new)?),
             None => bytes_of(envelope.key),
         };
         let mut headers: Headers = Vec::with_capacity(envelope.headers.len() + self.headers.len());
         for header in envelope.headers {
             let name = match header.key_base64 {
-                Some(exact) => from_base64(exact.as_bytes()).map_err(Usage::new)?,
+                Some(exact) => from_base64(exact.as_bytes()).map_err(UsageError::new)?,
                 None => header.key.into_bytes(),
             };
             let value = match header.value_base64 {
-                Some(exact) => Some(from_base64(exact.as_bytes()).map_err(Usage::new)?),
+                Some(exact) => Some(from_base64(exact.as_bytes()).map_err(UsageError::new)?),
                 None => bytes_of(header.value),
             };
             headers.push((name, value));
@@ -191,7 +193,7 @@ impl<'a> Reading<'a> {
         if let Some(delimiter) = &self.args.key_delimiter
             && self.lines > 0
             && self.split == 0
-            && self.args.format != Form::Json
+            && self.args.format != InputFormat::Json
         {
             eprintln!("note: no line has the key delimiter {:?}", String::from_utf8_lossy(&delimiter.0));
         }
@@ -207,10 +209,10 @@ fn bytes_of(value: Value) -> Option<Vec<u8>> {
     }
 }
 
-fn decoded(form: Form, bytes: &[u8]) -> Result<Vec<u8>, String> {
+fn decoded(form: InputFormat, bytes: &[u8]) -> Result<Vec<u8>, String> {
     match form {
-        Form::Hex => from_hex(bytes),
-        Form::Base64 => from_base64(bytes),
+        InputFormat::Hex => from_hex(bytes),
+        InputFormat::Base64 => from_base64(bytes),
         _ => Ok(bytes.to_vec()),
     }
 }
@@ -255,7 +257,7 @@ mod tests {
     fn read(options: &str, line: &[u8]) -> anyhow::Result<Option<Record>> {
         let words = ["produce", "-t", "orders"].into_iter().chain(options.split_whitespace());
         let args = Line::parse_from(words).args;
-        Reading::of(&args)?.record(7, line)
+        RecordParser::of(&args)?.record(7, line)
     }
 
     #[track_caller]

@@ -15,10 +15,10 @@ use perf::load::setup::{producer_identity, topic_configs};
 use wire::{ApiKey, ErrorCode, List, Records, end_txn, find_coordinator, init_producer_id, produce};
 
 use super::ProduceArgs;
-use super::partitions::{BY_KEY, choose};
+use super::partitioner::{BY_KEY, choose};
 use super::record::Record;
 use crate::cli::cluster::{Cluster, TopicInfo, refused, until_ready};
-use crate::cli::exit::Usage;
+use crate::cli::exit::UsageError;
 
 /// A batch is sent when this much is in it …
 const BATCH_BYTES: usize = 512 << 10;
@@ -48,7 +48,7 @@ const TRANSACTION_TIMEOUT_MS: i32 = 900_000;
 const NAMED_MAX: u64 = 10;
 
 /// Who sends, in the broker's eyes; and the sequence number of the next record of each partition.
-struct Identity {
+struct ProducerSession {
     id: ProducerId,
     epoch: ProducerEpoch,
     next: HashMap<i32, i32>,
@@ -56,13 +56,13 @@ struct Identity {
 
 /// Records that wait for a batch.
 #[derive(Default)]
-struct Open {
+struct PendingBatch {
     records: Vec<Record>,
     bytes: usize,
 }
 
 /// What came of a batch.
-enum Answer {
+enum BatchOutcome {
     /// With the offset of its first record, −1 unknown.
     Taken(i64),
     /// Nothing was written, because of these records (by their place in the batch, each with its reason) or of some that
@@ -76,10 +76,10 @@ pub(super) struct Sender<'a> {
     cluster: Cluster,
     topic: TopicInfo,
     seen_at: Instant,
-    identity: Option<Identity>,
+    identity: Option<ProducerSession>,
     /// The topic's `max.message.bytes`, or no limit where the broker does not tell.
     batch_bytes_max: usize,
-    open: BTreeMap<i32, Open>,
+    open: BTreeMap<i32, PendingBatch>,
     gathered: usize,
     turn: usize,
     pub(super) sent: u64,
@@ -93,7 +93,7 @@ impl<'a> Sender<'a> {
         if let Some(partition) = args.partition.filter(|p| *p != BY_KEY)
             && topic.partitions.iter().all(|p| p.index != partition)
         {
-            return Err(Usage::no_partition(&topic.name, topic.partitions.len(), partition).into());
+            return Err(UsageError::no_partition(&topic.name, topic.partitions.len(), partition).into());
         }
         let mut sender = Sender {
             args,
@@ -128,7 +128,7 @@ impl<'a> Sender<'a> {
         let client = self.cluster.first();
         if self.args.acks.0 == Acks::All && client.versions().of(ApiKey::InitProducerId).is_some() {
             let found = producer_identity(client).ok();
-            self.identity = found.map(|(id, epoch)| Identity {
+            self.identity = found.map(|(id, epoch)| ProducerSession {
                 id: ProducerId(id),
                 epoch: ProducerEpoch(epoch),
                 next: HashMap::new(),
@@ -211,7 +211,7 @@ impl<'a> Sender<'a> {
         while let Some(mut records) = waiting.pop() {
             let count = records.len();
             match self.deliver(partition, &records)? {
-                Answer::Taken(offset) => {
+                BatchOutcome::Taken(offset) => {
                     self.sent += count as u64;
                     if self.args.verbose {
                         eprintln!(
@@ -220,7 +220,7 @@ impl<'a> Sender<'a> {
                         );
                     }
                 }
-                Answer::Refused { code, detail, records: named } => {
+                BatchOutcome::Refused { code, detail, records: named } => {
                     if count == 1 || !named.is_empty() {
                         let is_named = |at: &usize| count == 1 || named.contains_key(at);
                         let (out, rest): (Vec<_>, Vec<_>) =
@@ -271,11 +271,11 @@ impl<'a> Sender<'a> {
     }
 
     /// Sends a batch until its leader has answered for good.
-    fn deliver(&mut self, partition: i32, records: &[Record]) -> anyhow::Result<Answer> {
+    fn deliver(&mut self, partition: i32, records: &[Record]) -> anyhow::Result<BatchOutcome> {
         if let [record] = records
             && self.is_too_long(record)
         {
-            return Ok(Answer::Refused {
+            return Ok(BatchOutcome::Refused {
                 code: ErrorCode::MessageTooLarge,
                 detail: None,
                 records: BTreeMap::new(),
@@ -326,7 +326,12 @@ impl<'a> Sender<'a> {
     }
 
     /// One request.
-    fn attempt(&mut self, leader: i32, partition: i32, records: &[Record]) -> Result<Answer, ClientError> {
+    fn attempt(
+        &mut self,
+        leader: i32,
+        partition: i32,
+        records: &[Record],
+    ) -> Result<BatchOutcome, ClientError> {
         let what = || format!("produce to {}/{partition}", self.topic.name);
         if leader < 0 {
             return Err(refused(what(), ErrorCode::LeaderNotAvailable, None));
@@ -357,7 +362,7 @@ impl<'a> Sender<'a> {
         };
         let client = self.cluster.node(leader)?;
         if self.args.acks.0 == Acks::None {
-            return client.tell(&request).map(|()| Answer::Taken(-1));
+            return client.tell(&request).map(|()| BatchOutcome::Taken(-1));
         }
         let answer: produce::Response<'_> = client.call(&request)?;
         let result = answer.responses.iter().next().and_then(|t| t.partition_responses.iter().next());
@@ -368,14 +373,14 @@ impl<'a> Sender<'a> {
         let detail = result.error_message.map(std::borrow::Cow::into_owned);
         let answer = match result.error_code {
             // It had the batch already: only its answer was lost.
-            ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Answer::Taken(result.base_offset),
+            ErrorCode::None | ErrorCode::DuplicateSequenceNumber => BatchOutcome::Taken(result.base_offset),
             code if is_about_records(code) => {
                 let named = result.record_errors.into_iter().filter_map(|e| {
                     let at = usize::try_from(e.batch_index).ok().filter(|at| *at < records.len())?;
                     Some((at, e.batch_index_error_message.map(std::borrow::Cow::into_owned)))
                 });
                 let named = named.collect();
-                return Ok(Answer::Refused { code, detail, records: named });
+                return Ok(BatchOutcome::Refused { code, detail, records: named });
             }
             code => return Err(refused(what(), code, detail)),
         };
@@ -389,13 +394,15 @@ impl<'a> Sender<'a> {
 }
 
 /// Takes over a transactional id: what was left open under it is aborted.
-fn begin(cluster: &mut Cluster, args: &ProduceArgs, id: &str) -> anyhow::Result<Identity> {
+fn begin(cluster: &mut Cluster, args: &ProduceArgs, id: &str) -> anyhow::Result<ProducerSession> {
     if args.acks.0 != Acks::All {
-        return Err(Usage::new("--transactional-id requires --acks all").into());
+        return Err(UsageError::new("--transactional-id requires --acks all").into());
     }
     let versions = cluster.first().versions().of(ApiKey::Produce);
     if versions.is_none_or(|version| version < PRODUCE_THAT_ADDS) {
-        return Err(Usage::new("--transactional-id requires a broker with KIP-890, such as Kafka 4.0").into());
+        return Err(
+            UsageError::new("--transactional-id requires a broker with KIP-890, such as Kafka 4.0").into()
+        );
     }
     let node = cluster.coordinator_of(id, find_coordinator::KEY_TRANSACTION)?;
     let (code, (producer, epoch)) = until_ready(|| {
@@ -413,7 +420,7 @@ fn begin(cluster: &mut Cluster, args: &ProduceArgs, id: &str) -> anyhow::Result<
     if code.is_err() {
         return Err(refused(format!("initialize transactional ID {id}"), code, None).into());
     }
-    Ok(Identity { id: ProducerId(producer), epoch: ProducerEpoch(epoch), next: HashMap::new() })
+    Ok(ProducerSession { id: ProducerId(producer), epoch: ProducerEpoch(epoch), next: HashMap::new() })
 }
 
 /// What a broker says when a record, or their number, is the reason.

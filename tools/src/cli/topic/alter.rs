@@ -10,15 +10,15 @@ use wire::list_offsets::{EARLIEST, LATEST};
 use wire::{ErrorCode, create_partitions, delete_records};
 
 use super::replicas::{Plan, plan};
-use crate::cli::cluster::{Cluster, Place, TopicInfo, by_leader, refused};
-use crate::cli::config::change::{Change, apply};
+use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, by_leader, refused};
+use crate::cli::config::change::{ConfigChange, apply};
 use crate::cli::config::settings::Resource;
-use crate::cli::exit::Usage;
-use crate::cli::moment::Moment;
+use crate::cli::exit::UsageError;
 use crate::cli::names::Topics;
-use crate::cli::output::{Look, confirm, print_json};
+use crate::cli::output::{OutputFormat, confirm, print_json};
 use crate::cli::reassign::reassign;
 use crate::cli::table::table;
+use crate::cli::time_args::TimestampArg;
 
 /// How long the broker may take, ms.
 const TIMEOUT_MS: i32 = 30_000;
@@ -38,14 +38,14 @@ pub(super) struct AlterArgs {
     /// Topic setting to change; for a list setting, NAME+=ITEM appends an item and NAME-=ITEM removes one; may be
     /// repeated
     #[arg(long, short, group = "what", value_name = "NAME=VALUE")]
-    config: Vec<Change>,
+    config: Vec<ConfigChange>,
     /// Topic setting to reset to its default; may be repeated
     #[arg(long, group = "what", value_name = "NAME")]
     delete_config: Vec<String>,
     /// Delete the records before this position: OFFSET (single-partition topics only), PARTITION:OFFSET, @TIME, or
     /// `end` for all records; may be repeated
     #[arg(long, group = "what", value_name = "WHERE")]
-    delete_records_before: Vec<Before>,
+    delete_records_before: Vec<DeletionBound>,
     /// Validate and show the changes without applying them
     #[arg(long)]
     dry_run: bool,
@@ -59,7 +59,7 @@ pub(super) struct AlterArgs {
 
 /// Below which offset records go.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Before {
+enum DeletionBound {
     /// Of the only partition.
     Offset(i64),
     /// Of this partition.
@@ -67,31 +67,31 @@ enum Before {
     /// All there are.
     End,
     /// Those written before, in every partition.
-    Time(Moment),
+    Time(TimestampArg),
 }
 
-impl FromStr for Before {
+impl FromStr for DeletionBound {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Before, String> {
+    fn from_str(text: &str) -> Result<DeletionBound, String> {
         let offset = |digits: &str| digits.parse::<i64>().ok().filter(|n| *n >= 0);
         if let Some(time) = text.strip_prefix('@') {
-            return time.parse().map(Before::Time);
+            return time.parse().map(DeletionBound::Time);
         }
         let before = match text.split_once(':') {
             Some((partition, below)) => {
                 let partition = partition.parse().ok().filter(|p: &i32| *p >= 0);
-                partition.zip(offset(below)).map(|(p, o)| Before::At(p, o))
+                partition.zip(offset(below)).map(|(p, o)| DeletionBound::At(p, o))
             }
-            None if matches!(text, "end" | "latest") => Some(Before::End),
-            None => offset(text).map(Before::Offset),
+            None if matches!(text, "end" | "latest") => Some(DeletionBound::End),
+            None => offset(text).map(DeletionBound::Offset),
         };
         before.ok_or_else(|| format!("{text:?} is not OFFSET, PARTITION:OFFSET, end or @TIME"))
     }
 }
 
 /// Runs the command.
-pub(super) fn run(cluster: &mut Cluster, args: &AlterArgs, look: Look) -> anyhow::Result<()> {
+pub(super) fn run(cluster: &mut Cluster, args: &AlterArgs, look: OutputFormat) -> anyhow::Result<()> {
     let names = super::chosen(cluster, &args.topics, args.if_exists)?;
     let topics = cluster.existing(&names)?;
     let cuts = cuts(cluster, args, &topics)?;
@@ -103,7 +103,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &AlterArgs, look: Look) -> anyhow
         ))?;
     }
     let mut changes = args.config.clone();
-    changes.extend(args.delete_config.iter().map(|name| Change::delete(name)));
+    changes.extend(args.delete_config.iter().map(|name| ConfigChange::delete(name)));
     if !changes.is_empty() {
         for topic in &topics {
             let resource = Resource { kind: RESOURCE_TOPIC, name: topic.name.clone() };
@@ -138,29 +138,33 @@ pub(super) fn run(cluster: &mut Cluster, args: &AlterArgs, look: Look) -> anyhow
 }
 
 /// Where a partition is to begin.
-struct Cut {
-    place: Place,
+struct RecordDeletion {
+    place: NamedPartition,
     start: i64,
     below: i64,
 }
 
-impl Cut {
+impl RecordDeletion {
     fn records(&self) -> i64 {
         (self.below - self.start).max(0)
     }
 }
 
-fn cuts(cluster: &mut Cluster, args: &AlterArgs, topics: &[TopicInfo]) -> anyhow::Result<Vec<Cut>> {
+fn cuts(
+    cluster: &mut Cluster,
+    args: &AlterArgs,
+    topics: &[TopicInfo],
+) -> anyhow::Result<Vec<RecordDeletion>> {
     if args.delete_records_before.is_empty() {
         return Ok(Vec::new());
     }
-    let all: Vec<Place> = topics.iter().flat_map(|t| t.places().collect::<Vec<_>>()).collect();
+    let all: Vec<NamedPartition> = topics.iter().flat_map(|t| t.places().collect::<Vec<_>>()).collect();
     let starts = cluster.offsets(topics, &all, EARLIEST)?;
     let ends = cluster.offsets(topics, &all, LATEST)?;
-    let mut cuts: BTreeMap<Place, Cut> = BTreeMap::new();
+    let mut cuts: BTreeMap<NamedPartition, RecordDeletion> = BTreeMap::new();
     for before in &args.delete_records_before {
         let timed = match before {
-            Before::Time(moment) => {
+            DeletionBound::Time(moment) => {
                 moment.tell_if_unlikely();
                 Some(cluster.offsets(topics, &all, moment.0)?)
             }
@@ -169,19 +173,21 @@ fn cuts(cluster: &mut Cluster, args: &AlterArgs, topics: &[TopicInfo]) -> anyhow
         for topic in topics {
             let count = topic.partitions.len();
             match before {
-                Before::Offset(_) if count > 1 => {
+                DeletionBound::Offset(_) if count > 1 => {
                     let says = format!("{} has {count} partitions: use PARTITION:OFFSET", topic.name);
-                    return Err(Usage::new(says).into());
+                    return Err(UsageError::new(says).into());
                 }
-                Before::At(partition, _) if topic.partitions.iter().all(|p| p.index != *partition) => {
-                    return Err(Usage::no_partition(&topic.name, count, *partition).into());
+                DeletionBound::At(partition, _) if topic.partitions.iter().all(|p| p.index != *partition) => {
+                    return Err(UsageError::no_partition(&topic.name, count, *partition).into());
                 }
                 _ => {}
             }
-            for place in topic.places().filter(|p| !matches!(before, Before::At(only, _) if *only != p.1)) {
+            for place in
+                topic.places().filter(|p| !matches!(before, DeletionBound::At(only, _) if *only != p.1))
+            {
                 let (start, end) = (starts.of(&place)?, ends.of(&place)?);
                 let below = match (before, &timed) {
-                    (Before::Offset(offset) | Before::At(_, offset), _) => *offset,
+                    (DeletionBound::Offset(offset) | DeletionBound::At(_, offset), _) => *offset,
                     // All are older.
                     // What came since `end` was asked stays.
                     (_, Some(timed)) => Some(timed.of(&place)?).filter(|o| *o >= 0).unwrap_or(end).min(end),
@@ -196,7 +202,7 @@ fn cuts(cluster: &mut Cluster, args: &AlterArgs, topics: &[TopicInfo]) -> anyhow
                     return Err(refused(what, code, None).into());
                 }
                 // Said twice, the later start holds.
-                let cut = cuts.entry(place.clone()).or_insert(Cut { place, start, below });
+                let cut = cuts.entry(place.clone()).or_insert(RecordDeletion { place, start, below });
                 cut.below = cut.below.max(below);
             }
         }
@@ -219,8 +225,8 @@ fn add_partitions(cluster: &mut Cluster, topic: &str, count: i32, dry_run: bool)
 }
 
 /// The new first offset of each partition, in the order of `cuts`.
-fn delete(cluster: &mut Cluster, topics: &[TopicInfo], cuts: &[Cut]) -> anyhow::Result<Vec<i64>> {
-    let places: Vec<Place> = cuts.iter().map(|c| c.place.clone()).collect();
+fn delete(cluster: &mut Cluster, topics: &[TopicInfo], cuts: &[RecordDeletion]) -> anyhow::Result<Vec<i64>> {
+    let places: Vec<NamedPartition> = cuts.iter().map(|c| c.place.clone()).collect();
     let mut found = std::collections::HashMap::new();
     for (leader, places) in by_leader(topics, &places, &mut found) {
         for (topic, partition_index) in places {
@@ -239,7 +245,7 @@ fn delete(cluster: &mut Cluster, topics: &[TopicInfo], cuts: &[Cut]) -> anyhow::
             found.insert(place, result);
         }
     }
-    let one = |cut: &Cut| match found.get(&cut.place) {
+    let one = |cut: &RecordDeletion| match found.get(&cut.place) {
         Some(Ok(offset)) => Ok(*offset),
         other => {
             let code = other.and_then(|r| r.err()).unwrap_or(ErrorCode::UnknownTopicOrPartition);
@@ -249,8 +255,16 @@ fn delete(cluster: &mut Cluster, topics: &[TopicInfo], cuts: &[Cut]) -> anyhow::
     cuts.iter().map(one).collect()
 }
 
-fn show(args: &AlterArgs, topics: &[TopicInfo], cuts: &[Cut], starts: &[i64], moved: &Plan, look: Look) {
-    let begins = |at: usize, cut: &Cut| starts.get(at).copied().unwrap_or(cut.below.max(cut.start));
+fn show(
+    args: &AlterArgs,
+    topics: &[TopicInfo],
+    cuts: &[RecordDeletion],
+    starts: &[i64],
+    moved: &Plan,
+    look: OutputFormat,
+) {
+    let begins =
+        |at: usize, cut: &RecordDeletion| starts.get(at).copied().unwrap_or(cut.below.max(cut.start));
     if look.is_json() {
         let deleted: Vec<_> = cuts
             .iter()
@@ -262,7 +276,7 @@ fn show(args: &AlterArgs, topics: &[TopicInfo], cuts: &[Cut], starts: &[i64], mo
             .collect();
         let names: Vec<_> = topics.iter().map(|t| t.name.clone()).collect();
         let (altered, executed) = (names.into(), (!args.dry_run).into());
-        let one = |(place, replicas): (&Place, &Vec<i32>)| json!({"topic": place.0, "partition": place.1, "replicas": replicas});
+        let one = |(place, replicas): (&NamedPartition, &Vec<i32>)| json!({"topic": place.0, "partition": place.1, "replicas": replicas});
         print_json([
             ("altered", altered),
             ("executed", executed),
@@ -274,14 +288,14 @@ fn show(args: &AlterArgs, topics: &[TopicInfo], cuts: &[Cut], starts: &[i64], mo
     for topic in topics {
         println!("{} {}", if args.dry_run { "would alter" } else { "altered" }, topic.name);
     }
-    let row = |(at, c): (usize, &Cut)| {
+    let row = |(at, c): (usize, &RecordDeletion)| {
         vec![c.place.0.clone(), c.place.1.to_string(), c.start.to_string(), begins(at, c).to_string()]
     };
     let rows: Vec<_> = cuts.iter().enumerate().map(row).collect();
     if !rows.is_empty() {
         print!("{}", table(&["TOPIC", "PARTITION", "OLD START", "NEW START"], &rows));
     }
-    let row = |(place, replicas): (&Place, &Vec<i32>)| {
+    let row = |(place, replicas): (&NamedPartition, &Vec<i32>)| {
         let replicas: Vec<String> = replicas.iter().map(i32::to_string).collect();
         vec![place.0.clone(), place.1.to_string(), replicas.join(",")]
     };
@@ -298,16 +312,16 @@ mod tests {
     #[test]
     fn a_cut_is_read_as_people_write_it() {
         let cases = [
-            ("17", Before::Offset(17)),
-            ("2:17", Before::At(2, 17)),
-            ("end", Before::End),
-            ("@1700000000000", Before::Time(Moment(1_700_000_000_000))),
+            ("17", DeletionBound::Offset(17)),
+            ("2:17", DeletionBound::At(2, 17)),
+            ("end", DeletionBound::End),
+            ("@1700000000000", DeletionBound::Time(TimestampArg(1_700_000_000_000))),
         ];
         for (text, before) in cases {
             assert_eq!(text.parse(), Ok(before), "{text}");
         }
         for bad in ["", "-1", "a:1", "1:", "@noon", "-1:5"] {
-            assert!(bad.parse::<Before>().is_err(), "{bad}");
+            assert!(bad.parse::<DeletionBound>().is_err(), "{bad}");
         }
     }
 }

@@ -5,16 +5,16 @@ use wire::describe_configs::{RESOURCE_TOPIC, SOURCE_TOPIC};
 use wire::list_offsets::{EARLIEST, LATEST};
 
 use super::size_word;
-use crate::cli::cluster::{Cluster, Place};
+use crate::cli::cluster::{Cluster, NamedPartition};
 use crate::cli::config::settings::{Resource, settings};
 use crate::cli::offsets::Offsets;
-use crate::cli::output::{Look, print_json};
+use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::table;
 
 /// Prints topics.
-pub(super) fn run(cluster: &mut Cluster, names: &[String], look: Look) -> anyhow::Result<()> {
+pub(super) fn run(cluster: &mut Cluster, names: &[String], look: OutputFormat) -> anyhow::Result<()> {
     let topics = cluster.existing(names)?;
-    let places: Vec<Place> = topics.iter().flat_map(|t| t.places().collect::<Vec<_>>()).collect();
+    let places: Vec<NamedPartition> = topics.iter().flat_map(|t| t.places().collect::<Vec<_>>()).collect();
     let starts = cluster.offsets(&topics, &places, EARLIEST)?;
     let ends = cluster.offsets(&topics, &places, LATEST)?;
     let sizes = cluster.sizes()?;

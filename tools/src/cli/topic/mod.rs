@@ -18,10 +18,10 @@ use serde_json::json;
 use wire::ErrorCode;
 
 use super::cluster::{Cluster, TopicInfo};
-use super::config::change::Pair;
-use super::connect::Brokers;
+use super::config::change::ConfigAssignment;
+use super::connect::ConnectionArgs;
 use super::names::Topics;
-use super::output::{Look, Output, confirm, print_json};
+use super::output::{OutputArgs, OutputFormat, confirm, print_json};
 use super::pattern::Pattern;
 use super::table::table;
 
@@ -31,9 +31,9 @@ pub struct TopicArgs {
     #[command(subcommand)]
     command: TopicCommand,
     #[command(flatten)]
-    brokers: Brokers,
+    brokers: ConnectionArgs,
     #[command(flatten)]
-    output: Output,
+    output: OutputArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -51,7 +51,7 @@ enum TopicCommand {
         replication_factor: i16,
         /// Topic setting, such as retention.ms=3600000; may be repeated
         #[arg(long, short, value_name = "NAME=VALUE")]
-        config: Vec<Pair>,
+        config: Vec<ConfigAssignment>,
         /// Skip topics that already exist, leaving them unchanged
         #[arg(long)]
         if_not_exists: bool,
@@ -159,7 +159,7 @@ fn chosen(cluster: &mut Cluster, topics: &Topics, if_exists: bool) -> anyhow::Re
     Ok(names)
 }
 
-fn list(cluster: &mut Cluster, wanted: &[Pattern], size: bool, look: Look) -> anyhow::Result<()> {
+fn list(cluster: &mut Cluster, wanted: &[Pattern], size: bool, look: OutputFormat) -> anyhow::Result<()> {
     let mut found = cluster.topics(None)?;
     found.retain(|t| wanted.is_empty() || wanted.iter().any(|pattern| pattern.takes(&t.name)));
     let sizes = if size { cluster.sizes()? } else { Default::default() };

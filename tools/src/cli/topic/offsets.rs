@@ -6,11 +6,11 @@ use clap::Args;
 use serde_json::json;
 use wire::list_offsets::{EARLIEST, LATEST, MAX_TIMESTAMP};
 
-use crate::cli::cluster::{Cluster, Place};
-use crate::cli::moment::{Moment, Stretch};
+use crate::cli::cluster::{Cluster, NamedPartition};
 use crate::cli::names::Topics;
-use crate::cli::output::{Look, print_json};
+use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::table;
+use crate::cli::time_args::{DurationArg, TimestampArg};
 
 /// `ringlog topic offsets`
 #[derive(Args, Clone, Debug)]
@@ -26,46 +26,46 @@ pub(super) struct OffsetsArgs {
         value_name = "WHEN",
         allow_hyphen_values = true
     )]
-    at: When,
+    at: OffsetQuery,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum When {
+enum OffsetQuery {
     /// One of the constants of [`wire::list_offsets`].
     Mark(i64),
-    Time(Moment),
-    Ago(Stretch),
+    Time(TimestampArg),
+    Ago(DurationArg),
 }
 
-impl FromStr for When {
+impl FromStr for OffsetQuery {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<When, String> {
+    fn from_str(text: &str) -> Result<OffsetQuery, String> {
         Ok(match text {
             // The numbers are what Kafka's tool calls them.
-            "end" | "latest" | "-1" => When::Mark(LATEST),
-            "start" | "beginning" | "earliest" | "-2" => When::Mark(EARLIEST),
-            "newest" | "max-timestamp" | "-3" => When::Mark(MAX_TIMESTAMP),
+            "end" | "latest" | "-1" => OffsetQuery::Mark(LATEST),
+            "start" | "beginning" | "earliest" | "-2" => OffsetQuery::Mark(EARLIEST),
+            "newest" | "max-timestamp" | "-3" => OffsetQuery::Mark(MAX_TIMESTAMP),
             _ => match text.trim_start_matches('@').strip_prefix('-') {
-                Some(ago) => When::Ago(ago.parse()?),
-                None => When::Time(text.trim_start_matches('@').parse()?),
+                Some(ago) => OffsetQuery::Ago(ago.parse()?),
+                None => OffsetQuery::Time(text.trim_start_matches('@').parse()?),
             },
         })
     }
 }
 
 /// Runs the command.
-pub(super) fn run(cluster: &mut Cluster, args: &OffsetsArgs, look: Look) -> anyhow::Result<()> {
+pub(super) fn run(cluster: &mut Cluster, args: &OffsetsArgs, look: OutputFormat) -> anyhow::Result<()> {
     let names = args.topics.resolve(cluster)?;
     let topics = cluster.existing(&names)?;
-    let places: Vec<Place> = topics.iter().flat_map(|t| t.places().collect::<Vec<_>>()).collect();
+    let places: Vec<NamedPartition> = topics.iter().flat_map(|t| t.places().collect::<Vec<_>>()).collect();
     let timestamp = match args.at {
-        When::Mark(mark) => mark,
-        When::Time(moment) => {
+        OffsetQuery::Mark(mark) => mark,
+        OffsetQuery::Time(moment) => {
             moment.tell_if_unlikely();
             moment.0
         }
-        When::Ago(stretch) => stretch.before_now(),
+        OffsetQuery::Ago(stretch) => stretch.before_now(),
     };
     let told = cluster.offsets(&topics, &places, timestamp)?;
     let mut found = Vec::with_capacity(places.len());
@@ -75,10 +75,10 @@ pub(super) fn run(cluster: &mut Cluster, args: &OffsetsArgs, look: Look) -> anyh
         found.push((place, offset));
     }
     if look.is_json() {
-        let one = |((topic, partition), offset): &(Place, Option<i64>)| json!({"topic": topic, "partition": partition, "offset": offset});
+        let one = |((topic, partition), offset): &(NamedPartition, Option<i64>)| json!({"topic": topic, "partition": partition, "offset": offset});
         print_json([("offsets", found.iter().map(one).collect::<Vec<_>>().into())]);
     } else {
-        let row = |((topic, partition), offset): &(Place, Option<i64>)| {
+        let row = |((topic, partition), offset): &(NamedPartition, Option<i64>)| {
             vec![topic.clone(), partition.to_string(), offset.map_or("-".to_owned(), |n| n.to_string())]
         };
         let rows: Vec<_> = found.iter().map(row).collect();
@@ -96,17 +96,17 @@ mod tests {
     #[test]
     fn a_time_is_read_as_people_and_as_kafkas_tool_write_it() {
         let cases = [
-            ("end", When::Mark(LATEST)),
-            ("-1", When::Mark(LATEST)),
-            ("earliest", When::Mark(EARLIEST)),
-            ("max-timestamp", When::Mark(MAX_TIMESTAMP)),
-            ("1700000000", When::Time(Moment(1_700_000_000_000))),
-            ("@1970-01-02", When::Time(Moment(86_400_000))),
-            ("-1h", When::Ago(Stretch(Duration::from_secs(3_600)))),
+            ("end", OffsetQuery::Mark(LATEST)),
+            ("-1", OffsetQuery::Mark(LATEST)),
+            ("earliest", OffsetQuery::Mark(EARLIEST)),
+            ("max-timestamp", OffsetQuery::Mark(MAX_TIMESTAMP)),
+            ("1700000000", OffsetQuery::Time(TimestampArg(1_700_000_000_000))),
+            ("@1970-01-02", OffsetQuery::Time(TimestampArg(86_400_000))),
+            ("-1h", OffsetQuery::Ago(DurationArg(Duration::from_secs(3_600)))),
         ];
         for (text, when) in cases {
             assert_eq!(text.parse(), Ok(when), "{text}");
         }
-        assert!("noon".parse::<When>().is_err() && "-".parse::<When>().is_err());
+        assert!("noon".parse::<OffsetQuery>().is_err() && "-".parse::<OffsetQuery>().is_err());
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::cluster::{PartitionInfo, Place, TopicInfo};
+use crate::cli::cluster::{NamedPartition, PartitionInfo, TopicInfo};
 
 /// The replicas that each partition shall have.
-pub(super) type Plan = BTreeMap<Place, Vec<i32>>;
+pub(super) type Plan = BTreeMap<NamedPartition, Vec<i32>>;
 
 /// Works out who shall have the partitions of `topics`, of all `there` are, so that each has `factor` replicas. Nobody loses a
 /// replica but where there are too many, and then those go that are out of sync.

@@ -9,23 +9,23 @@ use engine::base::{CoreId, LeaderEpoch, Now, Offset, PartitionKey};
 use engine::io::FileName;
 use engine::journal::{EntryKind, JournalEntry, LogEnd};
 use engine::log::names::SegmentFile;
-use engine::log::segments::{Applied, Place};
+use engine::log::segments::{Applied, BatchLocation};
 use engine::metadata::Image;
-use engine::metadata::storage::{self, Verdict};
+use engine::metadata::storage::{self, LogFileEnd};
 use engine::partition::PartitionState;
 use engine::shard::{CheckpointCoverage, FrameReader, ReadFrame, RecoveryError, read_extent_blocks};
 use futures_util::FutureExt;
 use store::ReadOnlyDisk;
 
 use super::Report;
-use super::partition::{Expected, Overlay, verify_segment, verify_small_files};
+use super::partition::{ExpectedSegment, Overlay, verify_segment, verify_small_files};
 use super::swap::swap;
 use crate::log::checkpoints::Checkpoints;
 use crate::log::dump::{files, read_small};
-use crate::log::lines::Lines;
+use crate::log::lines::LinePrinter;
 
 /// A partition as its checkpoint has it, and as the journal continues it.
-pub(super) struct Known {
+pub(super) struct ReplayedPartition {
     core: u16,
     pub(super) state: PartitionState,
     /// The log start with the journal's word: what lies below it may be gone.
@@ -42,11 +42,11 @@ pub(super) struct Known {
 pub(super) fn verify_data_dir<W: Write>(
     root: &Path,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     let hosted = hosted(root, report, out)?;
     let cores = core_dirs(root)?;
-    let mut known: BTreeMap<PartitionKey, Known> = BTreeMap::new();
+    let mut known: BTreeMap<PartitionKey, ReplayedPartition> = BTreeMap::new();
     let mut included = Vec::new();
     for (core, dir) in &cores {
         let checkpoints = Checkpoints::read(dir)?;
@@ -55,13 +55,15 @@ pub(super) fn verify_data_dir<W: Write>(
         for state in checkpoints.newest.into_iter().flat_map(|checkpoint| checkpoint.partitions) {
             let newer = known.get(&state.key).is_none_or(|held| held.state.generation < state.generation);
             if newer && hosted.contains(&state.key) {
-                known.insert(state.key, Known::new(*core, state));
+                known.insert(state.key, ReplayedPartition::new(*core, state));
             }
         }
     }
     for key in &hosted {
         // Created after the checkpoint: all of it is in the journal, of whichever core.
-        known.entry(*key).or_insert_with(|| Known::new(u16::MAX, PartitionState::new(*key, LeaderEpoch(0))));
+        known
+            .entry(*key)
+            .or_insert_with(|| ReplayedPartition::new(u16::MAX, PartitionState::new(*key, LeaderEpoch(0))));
     }
     for (_, dir) in &cores {
         swap(root, dir, &mut known, report, out)?;
@@ -79,9 +81,9 @@ pub(super) fn verify_data_dir<W: Write>(
     Ok(())
 }
 
-impl Known {
-    fn new(core: u16, state: PartitionState) -> Known {
-        Known {
+impl ReplayedPartition {
+    fn new(core: u16, state: PartitionState) -> ReplayedPartition {
+        ReplayedPartition {
             core,
             log_start: state.log_start,
             head: state.segments.clone(),
@@ -104,7 +106,7 @@ impl Known {
 fn hosted<W: Write>(
     root: &Path,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<BTreeSet<PartitionKey>> {
     let image = image(root, report, out)?;
     Ok(image.topics().flat_map(|topic| topic.keyed().map(|(key, _)| key).collect::<Vec<_>>()).collect())
@@ -114,7 +116,7 @@ fn hosted<W: Write>(
 pub(in crate::log) fn image<W: Write>(
     root: &Path,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<Image> {
     let dir = root.join("meta");
     let snapshot = dir.join("snapshot");
@@ -141,7 +143,7 @@ pub(in crate::log) fn image<W: Write>(
                 continue;
             }
         };
-        if let Verdict::Damaged { at, .. } = scan.verdict {
+        if let LogFileEnd::Damaged { at, .. } = scan.verdict {
             report.damage(out, &file, Some(at), "acknowledged metadata is corrupt")?;
         }
         // A later file may replace what an earlier one ends with.
@@ -187,13 +189,13 @@ fn restate(
     disk: &ReadOnlyDisk,
     core: u16,
     included: CheckpointCoverage,
-    known: &mut BTreeMap<PartitionKey, Known>,
+    known: &mut BTreeMap<PartitionKey, ReplayedPartition>,
 ) {
     let read = async { FrameReader::open(disk, CoreId(core), included).await?.states().await };
     let states = read.now_or_never().expect("a disk that only reads never waits");
     for state in states.unwrap_or_default() {
         if known.get(&state.key).is_some_and(|held| held.state.generation < state.generation) {
-            known.insert(state.key, Known::new(core, state));
+            known.insert(state.key, ReplayedPartition::new(core, state));
         }
     }
 }
@@ -206,9 +208,9 @@ fn overlay<W: Write>(
     disk: &ReadOnlyDisk,
     core: u16,
     mut included: CheckpointCoverage,
-    known: &mut BTreeMap<PartitionKey, Known>,
+    known: &mut BTreeMap<PartitionKey, ReplayedPartition>,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     loop {
         let replayed = replay(disk, core, included, known, report, out).now_or_never();
@@ -241,9 +243,9 @@ async fn replay<W: Write>(
     disk: &ReadOnlyDisk,
     core: u16,
     included: CheckpointCoverage,
-    known: &mut BTreeMap<PartitionKey, Known>,
+    known: &mut BTreeMap<PartitionKey, ReplayedPartition>,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     let mut reader = FrameReader::open(disk, CoreId(core), included).await?;
     let mut unflushed = false;
@@ -289,9 +291,9 @@ async fn holds<W: Write>(
     core: u16,
     entry: &JournalEntry<'_>,
     proven: bool,
-    known: &mut BTreeMap<PartitionKey, Known>,
+    known: &mut BTreeMap<PartitionKey, ReplayedPartition>,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<bool> {
     let place = &entry.place;
     let (Some(extent), Some(known)) = (entry.extent(), known.get_mut(&place.key)) else { return Ok(true) };
@@ -321,9 +323,9 @@ async fn holds<W: Write>(
 fn hear_of_end<W: Write>(
     core: u16,
     told: &LogEnd,
-    known: &mut BTreeMap<PartitionKey, Known>,
+    known: &mut BTreeMap<PartitionKey, ReplayedPartition>,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     let (key, end) = (told.key(), told.end());
     let Some(known) = known.get_mut(&key).filter(|known| known.takes(core, told.generation())) else {
@@ -343,9 +345,9 @@ fn hear_of_end<W: Write>(
 fn apply<W: Write>(
     core: u16,
     entry: &JournalEntry<'_>,
-    known: &mut BTreeMap<PartitionKey, Known>,
+    known: &mut BTreeMap<PartitionKey, ReplayedPartition>,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     let place = &entry.place;
     let Some(known) = known.get_mut(&place.key) else { return Ok(()) };
@@ -357,7 +359,7 @@ fn apply<W: Write>(
         return Ok(());
     }
     let now = Now { wall: place.appended_at, ..Now::default() };
-    let at = u32::try_from(place.position).map(|position| Place { segment: place.segment, position });
+    let at = u32::try_from(place.position).map(|position| BatchLocation { segment: place.segment, position });
     let header = entry.header();
     match (header, at) {
         (Some(header), Ok(at)) => match known.head.apply(header, at, now, u32::MAX) {
@@ -380,9 +382,9 @@ fn apply<W: Write>(
 
 fn verify_partition<W: Write>(
     root: &Path,
-    known: &Known,
+    known: &ReplayedPartition,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     report.partitions += 1;
     let state = &known.state;
@@ -399,13 +401,13 @@ fn verify_partition<W: Write>(
         if untouched || (dropped && !dir.join(SegmentFile::Log.name(segment.base)).exists()) {
             continue;
         }
-        let mut expected = Expected {
+        let mut expected = ExpectedSegment {
             size_and_end: Some((u64::from(segment.bytes), end)),
             cleaned: known.swapped == Some(segment.base),
             gaps: state.gaps || known.swapped.is_some(),
             epochs: Some(state.epochs.clone()),
             closed: segment.base != active.base,
-            ..Expected::file(segment.base)
+            ..ExpectedSegment::file(segment.base)
         };
         if segment.base == active.base {
             let laid = |(at, bytes): (u64, &[u8])| Some(Overlay { at, bytes: bytes.to_vec() });

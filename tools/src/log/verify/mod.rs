@@ -19,14 +19,14 @@ mod swap;
 use std::io::Write;
 use std::path::Path;
 
-use super::lines::Lines;
+use super::lines::LinePrinter;
 pub(super) use report::Report;
 
 /// Checks a directory.
 ///
 /// # Errors
 /// What is there cannot be read. Damage is not an error: it is counted.
-pub(super) fn verify<W: Write>(path: &Path, out: &mut Lines<W>) -> anyhow::Result<Report> {
+pub(super) fn verify<W: Write>(path: &Path, out: &mut LinePrinter<W>) -> anyhow::Result<Report> {
     let mut report = Report::default();
     if path.join("cores").is_dir() {
         data_dir::verify_data_dir(path, &mut report, out)?;

@@ -12,10 +12,10 @@ use engine::log::{LeaderEpochs, ProducerTable};
 use engine::record::BatchHeader;
 
 use super::Report;
-use crate::log::batches::{Batches, Next};
+use crate::log::batches::{BatchScanner, SegmentItem};
 use crate::log::dump::{files, read_small};
-use crate::log::indexes::Seen;
-use crate::log::lines::Lines;
+use crate::log::indexes::ScannedBatches;
+use crate::log::lines::LinePrinter;
 
 /// The end of a file that lies elsewhere: what is at `at` and after counts, not the file's own bytes.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ pub(super) struct Overlay {
 
 /// What is known of a segment from elsewhere.
 #[derive(Clone, Debug)]
-pub(super) struct Expected {
+pub(super) struct ExpectedSegment {
     /// Its base offset.
     pub(super) base: Offset,
     /// Its size and the offset after its last record; `None`: whatever the file holds.
@@ -50,10 +50,10 @@ pub(super) struct Expected {
     pub(super) closed: bool,
 }
 
-impl Expected {
+impl ExpectedSegment {
     /// A segment of which only the file is known.
-    pub(super) fn file(base: Offset) -> Expected {
-        Expected {
+    pub(super) fn file(base: Offset) -> ExpectedSegment {
+        ExpectedSegment {
             base,
             size_and_end: None,
             log: None,
@@ -90,13 +90,13 @@ impl Expected {
 pub(super) fn verify_directory<W: Write>(
     dir: &Path,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     report.partitions += 1;
     for path in files(dir)? {
         let name = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
         if let Some((base, SegmentFile::Log)) = SegmentFile::parse(&name) {
-            verify_segment(dir, &Expected::file(base), report, out)?;
+            verify_segment(dir, &ExpectedSegment::file(base), report, out)?;
         }
     }
     verify_small_files(dir, report, out)
@@ -106,7 +106,7 @@ pub(super) fn verify_directory<W: Write>(
 pub(super) fn verify_small_files<W: Write>(
     dir: &Path,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     for path in files(dir)? {
         let name = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
@@ -133,9 +133,9 @@ pub(super) fn verify_small_files<W: Write>(
 /// leader epochs that do not fall, and that the entries of both indexes name them.
 pub(super) fn verify_segment<W: Write>(
     dir: &Path,
-    expected: &Expected,
+    expected: &ExpectedSegment,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     report.segments += 1;
     let path = expected.path(dir, SegmentFile::Log);
@@ -144,13 +144,13 @@ pub(super) fn verify_segment<W: Write>(
         report.damage(out, &file, None, "the file is missing or shorter than its recorded size")?;
         return Ok(());
     };
-    let mut batches = Batches::new(source, end, expected.base);
-    let mut seen = Seen::default();
+    let mut batches = BatchScanner::new(source, end, expected.base);
+    let mut seen = ScannedBatches::default();
     let mut epoch = LeaderEpoch(-1);
     loop {
         let due = batches.next_offset();
         match batches.next()? {
-            Next::Batch(batch) => {
+            SegmentItem::Batch(batch) => {
                 let header = batch.header();
                 if let Some(what) = expected.misplaced(header, due) {
                     report.damage(out, &file, Some(batch.position), &what)?;
@@ -170,14 +170,14 @@ pub(super) fn verify_segment<W: Write>(
                 }
                 epoch = header.leader_epoch();
             }
-            Next::End => break,
-            Next::Unused if expected.size_and_end.is_none() => break,
-            Next::Unused => {
+            SegmentItem::End => break,
+            SegmentItem::Unused if expected.size_and_end.is_none() => break,
+            SegmentItem::Unused => {
                 let what = "zeroes where a batch should be";
                 report.damage(out, &file, Some(batches.position()), what)?;
                 return Ok(());
             }
-            Next::Broken(what) => {
+            SegmentItem::Broken(what) => {
                 report.damage(out, &file, Some(batches.position()), what)?;
                 return Ok(());
             }
@@ -200,7 +200,7 @@ pub(super) fn verify_segment<W: Write>(
 }
 
 /// The segment's bytes, end laid over; `None` if the file does not hold what it should.
-fn open(path: &Path, expected: &Expected) -> anyhow::Result<Option<(Box<dyn Read>, u64)>> {
+fn open(path: &Path, expected: &ExpectedSegment) -> anyhow::Result<Option<(Box<dyn Read>, u64)>> {
     let end = expected.size_and_end.map(|(bytes, _)| bytes);
     let on_disk = match &expected.log {
         Some(overlay) => overlay.at,
@@ -232,7 +232,7 @@ fn verify_index<E: Entry, W: Write>(
     overlay: Option<&Overlay>,
     check: impl Fn(&[u8]) -> Option<(u64, String)>,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     let Some(bytes) = index_bytes::<E>(path, overlay)? else {
         let what = "the index is missing or shorter than its recorded size";

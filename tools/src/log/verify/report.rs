@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use crate::log::lines::Lines;
+use crate::log::lines::LinePrinter;
 
 /// Counts of what was checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -30,7 +30,7 @@ impl Report {
     ///
     /// # Errors
     /// The sink's.
-    pub(crate) fn print<W: Write>(&self, out: &mut Lines<W>) -> io::Result<()> {
+    pub(crate) fn print<W: Write>(&self, out: &mut LinePrinter<W>) -> io::Result<()> {
         let lead = if self.damages == 0 { "SOUND" } else { "DAMAGED" };
         out.line(
             "report",
@@ -54,7 +54,7 @@ impl Report {
     /// The sink's.
     pub(crate) fn damage<W: Write>(
         &mut self,
-        out: &mut Lines<W>,
+        out: &mut LinePrinter<W>,
         file: &str,
         position: Option<u64>,
         what: &str,

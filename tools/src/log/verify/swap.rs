@@ -10,17 +10,17 @@ use engine::log::cleaner::Swap;
 use engine::log::names::SegmentFile;
 
 use super::Report;
-use super::data_dir::Known;
+use super::data_dir::ReplayedPartition;
 use crate::log::dump::read_small;
-use crate::log::lines::Lines;
+use crate::log::lines::LinePrinter;
 
 /// Reads `cores/<core>/swap`: a segment whose new files are whole counts from then on.
 pub(super) fn swap<W: Write>(
     root: &Path,
     dir: &Path,
-    known: &mut BTreeMap<PartitionKey, Known>,
+    known: &mut BTreeMap<PartitionKey, ReplayedPartition>,
     report: &mut Report,
-    out: &mut Lines<W>,
+    out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     let path = dir.join("swap");
     if !path.exists() {

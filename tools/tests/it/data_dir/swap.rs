@@ -9,7 +9,7 @@ use engine::config::{CleanerSettings, Cleanup, TopicSettings};
 use engine::partition::HostedPartition;
 use engine::record::{BatchBuilder, Codec};
 use engine::shard::{Shard, ShardSettings};
-use sim::faults::{CutAt, Side};
+use sim::faults::{CrashPoint, StepSide};
 use sim::{SimDisk, World, recover};
 
 use crate::data_dir::{PARTITIONS, POOL, create_topic, export, key, ringlog};
@@ -84,9 +84,9 @@ fn a_stop_at_any_step_of_a_swap_is_told_in_one_sentence_and_is_no_damage() {
     assert!(steps > 20, "{steps}");
     let mut told: BTreeMap<String, u64> = BTreeMap::new();
     for step in 1..=steps {
-        for side in [Side::Before, Side::After] {
+        for side in [StepSide::Before, StepSide::After] {
             let world = dirty();
-            world.cut_at(Some(CutAt { step: world.persist_steps() + step, side }));
+            world.cut_at(Some(CrashPoint { step: world.persist_steps() + step, side }));
             if !compact(&world) {
                 continue;
             }

@@ -7,9 +7,9 @@ use std::rc::Rc;
 use engine::node::CloseReason;
 use wire::{ApiKey, ErrorCode, Message};
 
-use super::damage::Damage;
+use super::corruption::InjectedCorruption;
 use crate::node::{Connection, SimNode};
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 use crate::world::World;
 
 /// The first thing that was wrong.
@@ -22,7 +22,7 @@ pub(super) struct Clients {
     /// Its disk may fail.
     pub(super) is_rough: bool,
     /// What was done to it while the broker was down.
-    pub(super) damage: Rc<Damage>,
+    pub(super) damage: Rc<InjectedCorruption>,
     verdict: Verdict,
     /// Requests without an answer.
     waiting: RefCell<BTreeMap<u64, ApiKey>>,
@@ -31,7 +31,7 @@ pub(super) struct Clients {
 }
 
 /// A request on its way.
-pub(super) struct Asked {
+pub(super) struct InFlightRequest {
     number: u64,
     key: ApiKey,
     version: i16,
@@ -43,7 +43,7 @@ impl Clients {
         world: World,
         node: SimNode,
         is_rough: bool,
-        damage: Rc<Damage>,
+        damage: Rc<InjectedCorruption>,
         verdict: Verdict,
     ) -> Rc<Clients> {
         let (waiting, sent) = (RefCell::default(), Cell::new(0));
@@ -62,17 +62,17 @@ impl Clients {
         connection: &mut Connection,
         version: i16,
         body: &M,
-    ) -> Asked {
+    ) -> InFlightRequest {
         let number = self.sent.get();
         self.sent.set(number + 1);
         self.waiting.borrow_mut().insert(number, M::KEY);
         connection.send(version, body);
-        Asked { number, key: M::KEY, version, correlation: connection.correlation() }
+        InFlightRequest { number, key: M::KEY, version, correlation: connection.correlation() }
     }
 
     /// The body of the answer; `None` if the broker closed the connection, for a reason that it may have.
-    pub(super) async fn hear(&self, connection: &mut Connection, asked: Asked) -> Option<Vec<u8>> {
-        let Asked { number, key, version, correlation } = asked;
+    pub(super) async fn hear(&self, connection: &mut Connection, asked: InFlightRequest) -> Option<Vec<u8>> {
+        let InFlightRequest { number, key, version, correlation } = asked;
         let answer = connection.receive(key, version, correlation).await;
         self.waiting.borrow_mut().remove(&number);
         match answer {
@@ -109,7 +109,7 @@ impl Clients {
     }
 
     /// Lets a client act beside the others.
-    pub(super) fn run(&self, client: impl Future<Output = Finding> + 'static) {
+    pub(super) fn run(&self, client: impl Future<Output = CheckResult> + 'static) {
         let verdict = self.verdict.clone();
         self.world.spawn(async move {
             if let Err(error) = client.await {

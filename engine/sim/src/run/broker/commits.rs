@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 /// A group and one of the partitions that it reads.
-pub(super) type Place = (usize, usize);
+pub(super) type GroupPartition = (usize, usize);
 
 /// What groups committed, in the order in which they asked. Each value is told from every other; the end of
 /// what was committed is a value too, a negative one.
 pub(super) struct Commits {
-    values: BTreeMap<Place, Committed>,
+    values: BTreeMap<GroupPartition, Committed>,
     next: i64,
     /// When each was asked for, wall clock, ms.
     times: BTreeMap<i64, i64>,
@@ -71,7 +71,7 @@ impl Commits {
     }
 
     /// Somebody commits at that time: this.
-    pub(super) fn ask(&mut self, place: Place, time: i64) -> i64 {
+    pub(super) fn ask(&mut self, place: GroupPartition, time: i64) -> i64 {
         self.next += 1;
         self.times.insert(self.next, time);
         let committed = self.values.entry(place).or_default();
@@ -81,7 +81,7 @@ impl Commits {
     }
 
     /// Somebody ends what was committed. `None` while a commit is under way, or may be: it may come behind the end.
-    pub(super) fn ask_end(&mut self, place: Place) -> Option<i64> {
+    pub(super) fn ask_end(&mut self, place: GroupPartition) -> Option<i64> {
         let committed = self.values.entry(place).or_default();
         (committed.waiting == 0 && committed.refused.is_empty()).then(|| {
             self.next += 1;
@@ -92,13 +92,13 @@ impl Commits {
     }
 
     /// It was refused, or may have been.
-    pub(super) fn refused(&mut self, place: Place, value: i64) {
+    pub(super) fn refused(&mut self, place: GroupPartition, value: i64) {
         let committed = self.values.entry(place).or_default();
         committed.waiting -= 1;
         committed.refused.push(value);
     }
 
-    pub(super) fn acknowledge(&mut self, place: Place, value: i64) {
+    pub(super) fn acknowledge(&mut self, place: GroupPartition, value: i64) {
         self.acknowledged += 1;
         self.ended += u64::from(value < 0);
         let committed = self.values.entry(place).or_default();
@@ -109,12 +109,12 @@ impl Commits {
     }
 
     /// Whether somebody commits there and is not answered yet.
-    pub(super) fn is_waited_for(&self, place: Place) -> bool {
+    pub(super) fn is_waited_for(&self, place: GroupPartition) -> bool {
         self.values.get(&place).is_some_and(|committed| committed.waiting > 0)
     }
 
     /// How much of it was promised so far: it rises with every answer.
-    pub(super) fn promised(&self, place: Place) -> usize {
+    pub(super) fn promised(&self, place: GroupPartition) -> usize {
         self.values.get(&place).map_or(0, |committed| committed.promised)
     }
 
@@ -127,12 +127,12 @@ impl Commits {
     }
 
     /// Of which groups and partitions something was committed.
-    pub(super) fn places(&self) -> Vec<Place> {
+    pub(super) fn places(&self) -> Vec<GroupPartition> {
         self.values.keys().copied().collect()
     }
 
     /// Nothing is committed any more: if what was promised last is as old as it is kept, it has ended for that.
-    fn end_old(&mut self, place: Place) {
+    fn end_old(&mut self, place: GroupPartition) {
         let committed = self.values.entry(place).or_default();
         let Some(last) = committed.promised.checked_sub(1) else { return };
         let is_old = |value: &i64| {
@@ -151,7 +151,7 @@ impl Commits {
 
     /// What a coordinator says is committed. It may not be older than what was promised; after a restart
     /// it is also all that there is.
-    pub(super) fn see(&mut self, place: Place, value: Option<i64>, restarted: bool) -> Finding {
+    pub(super) fn see(&mut self, place: GroupPartition, value: Option<i64>, restarted: bool) -> CheckResult {
         if value.is_none() {
             self.end_old(place);
         }

@@ -12,7 +12,7 @@ use super::partition::{Partition, Presence};
 use super::topics::Topics;
 use crate::node::Connection;
 use crate::random::Random;
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 /// By topic id.
 const VERSION: i16 = 16;
@@ -28,7 +28,7 @@ const FULL: i32 = 0;
 const LAST: i32 = -1;
 
 /// A partition that is followed.
-struct Followed {
+struct FollowedPartition {
     partition: Rc<Partition>,
     position: i64,
     high_watermark: i64,
@@ -38,7 +38,7 @@ struct Followed {
 struct Session {
     id: i32,
     epoch: i32,
-    followed: BTreeMap<PartitionKey, Followed>,
+    followed: BTreeMap<PartitionKey, FollowedPartition>,
     /// These have a position that the session does not know.
     changed: BTreeSet<PartitionKey>,
     /// These are followed no more.
@@ -46,7 +46,7 @@ struct Session {
 }
 
 /// One visit of a consumer. How many fetches had something new.
-pub(super) async fn consume(clients: Rc<Clients>, topics: Rc<Topics>, draw: u64) -> Finding {
+pub(super) async fn consume(clients: Rc<Clients>, topics: Rc<Topics>, draw: u64) -> CheckResult {
     let random = &mut Random::new(draw);
     let mut connection = clients.connect();
     let mut session = Session {
@@ -64,7 +64,7 @@ pub(super) async fn consume(clients: Rc<Clients>, topics: Rc<Topics>, draw: u64)
         let position =
             if random.coin() { end } else { start + random.within(0..(end - start) as u64 + 1) as i64 };
         session.changed.insert(partition.key);
-        session.followed.insert(partition.key, Followed { partition, position, high_watermark: 0 });
+        session.followed.insert(partition.key, FollowedPartition { partition, position, high_watermark: 0 });
     }
     for _ in 0..random.within(1..FETCHES_MAX) {
         let (wait_ms, bytes) = ([0, 5, 500][random.index(3)], random.within(1..200_000) as i32);
@@ -153,7 +153,7 @@ impl Session {
         clients.call(connection, VERSION, &request).await
     }
 
-    fn hear(&mut self, clients: &Clients, body: &[u8]) -> Finding {
+    fn hear(&mut self, clients: &Clients, body: &[u8]) -> CheckResult {
         let response = fetch::Response::decode(VERSION, &mut Reader::new(body)).map_err(|e| e.to_string())?;
         match response.error_code {
             ErrorCode::None => {}
@@ -188,7 +188,12 @@ impl Session {
         self.forgotten.clear();
     }
 
-    fn hear_partition(&mut self, clients: &Clients, topic: Uuid, told: &fetch::PartitionData<'_>) -> Finding {
+    fn hear_partition(
+        &mut self,
+        clients: &Clients,
+        topic: Uuid,
+        told: &fetch::PartitionData<'_>,
+    ) -> CheckResult {
         let key = PartitionKey { topic: TopicId(topic), index: told.partition_index };
         let Some(followed) = self.followed.get_mut(&key) else {
             return Err(format!("a fetch is answered for {key}, which it did not ask for"));
@@ -237,7 +242,7 @@ impl Session {
 }
 
 /// A client deletes records of a partition, up to somewhere in what was seen.
-pub(super) async fn delete_records(clients: Rc<Clients>, topics: Rc<Topics>, draw: u64) -> Finding {
+pub(super) async fn delete_records(clients: Rc<Clients>, topics: Rc<Topics>, draw: u64) -> CheckResult {
     const VERSION: i16 = 2;
     let random = &mut Random::new(draw);
     // By name: another topic may have that of one that was deleted.

@@ -8,8 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::base::{PartitionKey, TopicId};
 use engine::group::{
-    Answer, Ask, CommitAsk, CommitOffset, ConsumerHeartbeatAnswer, ConsumerHeartbeatAsk, GroupError,
-    JoinAnswer, JoinAsk, JoinedMember, Leaver, MemberRef, Refusal, SyncAnswer, SyncAsk,
+    CommitOffset, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, GroupError, GroupRejection,
+    GroupRequest, GroupResponse, JoinGroupRequest, JoinGroupResponse, JoinedMember, LeavingMember, MemberRef,
+    OffsetCommitRequest, SyncGroupRequest, SyncGroupResponse,
 };
 use wire::{
     ErrorCode, Message, Reader, consumer_group_heartbeat, find_coordinator, heartbeat, join_group,
@@ -17,10 +18,10 @@ use wire::{
 };
 
 use super::clients::Clients;
-use super::commits::{Commits, Place};
-use super::crew::group_name;
+use super::commits::{Commits, GroupPartition};
+use super::group_members::group_name;
 use super::topics::topic_name;
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 /// How long somebody waits whose coordinator is not ready, and how often.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -75,19 +76,19 @@ impl Groups {
         Ok(Rc::new(groups))
     }
 
-    async fn compare(&self, place: Place) -> Finding {
+    async fn compare(&self, place: GroupPartition) -> CheckResult {
         let value = self.committed(place).await?.ok_or("nobody tells what is committed")?;
         self.see(place, value, true)
     }
 
     /// Lets somebody ask for a group beside the others.
-    pub(super) fn run(&self, group: usize, client: impl Future<Output = Finding> + 'static) {
+    pub(super) fn run(&self, group: usize, client: impl Future<Output = CheckResult> + 'static) {
         let clients = self.clients.clone();
         self.clients.run(async move { clients.judge_group(group, client.await) });
     }
 
     /// Who looks for a coordinator first has the topic created that keeps what groups store.
-    async fn find_coordinator(&self) -> Finding {
+    async fn find_coordinator(&self) -> CheckResult {
         const VERSION: i16 = 4;
         let keys = vec!["group-0"];
         let request =
@@ -114,7 +115,7 @@ impl Groups {
     }
 
     /// What a group has committed; `None` if nobody answers.
-    async fn committed(&self, (group, topic): Place) -> Result<Option<Option<i64>>, String> {
+    async fn committed(&self, (group, topic): GroupPartition) -> Result<Option<Option<i64>>, String> {
         const VERSION: i16 = 8;
         let (group, topic) = (group_name(group), topic_name(topic));
         let topics = Some(vec![offset_fetch::GroupTopic {
@@ -145,14 +146,14 @@ impl Groups {
     }
 
     /// Compares what is committed now, unless somebody was answered meanwhile.
-    async fn look(&self, place: Place) -> Finding {
+    async fn look(&self, place: GroupPartition) -> CheckResult {
         let before = self.commits.borrow().promised(place);
         let Some(value) = self.committed(place).await? else { return Ok(()) };
         if self.commits.borrow().promised(place) == before { self.see(place, value, false) } else { Ok(()) }
     }
 
     /// A coordinator has said what is committed.
-    fn see(&self, place: Place, value: Option<i64>, restarted: bool) -> Finding {
+    fn see(&self, place: GroupPartition, value: Option<i64>, restarted: bool) -> CheckResult {
         let (_, latest) = self.clients.world.believable();
         let mut commits = self.commits.borrow_mut();
         commits.told_time(latest);
@@ -160,21 +161,21 @@ impl Groups {
     }
 
     /// One commit from outside of the group.
-    pub(super) async fn commit_from_outside(self: Rc<Self>, place: Place) -> Finding {
+    pub(super) async fn commit_from_outside(self: Rc<Self>, place: GroupPartition) -> CheckResult {
         let who = MemberRef { group: group_name(place.0), generation: -1, ..MemberRef::default() };
         self.commit(who, place).await.map(drop)
     }
 
     /// What a group without members has committed ends.
-    pub(super) async fn end(self: Rc<Self>, place: Place) -> Finding {
+    pub(super) async fn end(self: Rc<Self>, place: GroupPartition) -> CheckResult {
         let Some(value) = self.commits.borrow_mut().ask_end(place) else { return Ok(()) };
         let (group, partitions) = (group_name(place.0), vec![(topic_name(place.1), 0)]);
-        match self.ask(Ask::DeleteOffsets { group, partitions }).await {
-            Answer::DeleteOffsets(Ok(results)) if results == [Ok(())] => {
+        match self.ask(GroupRequest::DeleteOffsets { group, partitions }).await {
+            GroupResponse::DeleteOffsets(Ok(results)) if results == [Ok(())] => {
                 self.commits.borrow_mut().acknowledge(place, value);
                 self.look(place).await
             }
-            Answer::DeleteOffsets(_) => {
+            GroupResponse::DeleteOffsets(_) => {
                 self.commits.borrow_mut().refused(place, value);
                 Ok(())
             }
@@ -183,21 +184,21 @@ impl Groups {
     }
 
     /// The answer, or `None` if the connection was closed or makes no sense.
-    async fn answer(&self, ask: &Ask) -> Option<Answer> {
+    async fn answer(&self, ask: &GroupRequest) -> Option<GroupResponse> {
         match ask {
-            Ask::Join(ask) => self.join(ask).await,
-            Ask::Sync(ask) => self.sync(ask).await,
-            Ask::Heartbeat(who) => self.heartbeat(who).await,
-            Ask::ConsumerHeartbeat(ask) => self.consumer_heartbeat(ask).await,
-            Ask::Leave { group, members } => self.leave(group, members).await,
-            Ask::Commit(ask) => self.commit_offsets(ask).await,
-            Ask::DeleteOffsets { group, partitions } => self.delete_offsets(group, partitions).await,
-            Ask::Delete { .. } => unreachable!("no member deletes a group"),
-            Ask::EndTransaction(_) => unreachable!("no member ends a transaction"),
+            GroupRequest::Join(ask) => self.join(ask).await,
+            GroupRequest::Sync(ask) => self.sync(ask).await,
+            GroupRequest::Heartbeat(who) => self.heartbeat(who).await,
+            GroupRequest::ConsumerHeartbeat(ask) => self.consumer_heartbeat(ask).await,
+            GroupRequest::Leave { group, members } => self.leave(group, members).await,
+            GroupRequest::Commit(ask) => self.commit_offsets(ask).await,
+            GroupRequest::DeleteOffsets { group, partitions } => self.delete_offsets(group, partitions).await,
+            GroupRequest::Delete { .. } => unreachable!("no member deletes a group"),
+            GroupRequest::EndTransaction(_) => unreachable!("no member ends a transaction"),
         }
     }
 
-    async fn join(&self, ask: &JoinAsk) -> Option<Answer> {
+    async fn join(&self, ask: &JoinGroupRequest) -> Option<GroupResponse> {
         // The last version that gives a new member its id at once.
         const VERSION: i16 = 3;
         let protocols = ask.protocols.iter();
@@ -215,14 +216,17 @@ impl Groups {
         let body = self.call(VERSION, &request).await?;
         let joined = join_group::Response::decode(VERSION, &mut Reader::new(&body)).ok()?;
         if joined.error_code != ErrorCode::None {
-            return Some(Answer::Join(Err((refusal(joined.error_code), joined.member_id.into_owned()))));
+            return Some(GroupResponse::Join(Err((
+                refusal(joined.error_code),
+                joined.member_id.into_owned(),
+            ))));
         }
         let member = |m: join_group::Member<'_>| JoinedMember {
             id: m.member_id.into_owned(),
             instance: None,
             metadata: Bytes::from(m.metadata.into_owned()),
         };
-        Some(Answer::Join(Ok(JoinAnswer {
+        Some(GroupResponse::Join(Ok(JoinGroupResponse {
             generation: joined.generation_id,
             protocol_type: ask.protocol_type.clone(),
             protocol: joined.protocol_name.unwrap_or_default().into_owned(),
@@ -233,7 +237,7 @@ impl Groups {
         })))
     }
 
-    async fn sync(&self, ask: &SyncAsk) -> Option<Answer> {
+    async fn sync(&self, ask: &SyncGroupRequest) -> Option<GroupResponse> {
         const VERSION: i16 = 3;
         let assignments = ask.assignments.iter();
         let request = sync_group::Request {
@@ -247,14 +251,14 @@ impl Groups {
         };
         let body = self.call(VERSION, &request).await?;
         let synced = sync_group::Response::decode(VERSION, &mut Reader::new(&body)).ok()?;
-        Some(Answer::Sync(told(synced.error_code).map(|()| SyncAnswer {
+        Some(GroupResponse::Sync(told(synced.error_code).map(|()| SyncGroupResponse {
             protocol_type: String::new(),
             protocol: String::new(),
             assignment: Bytes::from(synced.assignment.into_owned()),
         })))
     }
 
-    async fn heartbeat(&self, who: &MemberRef) -> Option<Answer> {
+    async fn heartbeat(&self, who: &MemberRef) -> Option<GroupResponse> {
         const VERSION: i16 = 4;
         let request = heartbeat::Request {
             group_id: &who.group,
@@ -264,10 +268,10 @@ impl Groups {
         };
         let body = self.call(VERSION, &request).await?;
         let response = heartbeat::Response::decode(VERSION, &mut Reader::new(&body)).ok()?;
-        Some(Answer::Heartbeat(told(response.error_code)))
+        Some(GroupResponse::Heartbeat(told(response.error_code)))
     }
 
-    async fn leave(&self, group: &str, members: &[Leaver]) -> Option<Answer> {
+    async fn leave(&self, group: &str, members: &[LeavingMember]) -> Option<GroupResponse> {
         const VERSION: i16 = 4;
         let leaver = |m| leave_group::Member { member_id: m, ..leave_group::Member::default() };
         let request = leave_group::Request {
@@ -277,10 +281,10 @@ impl Groups {
         };
         let body = self.call(VERSION, &request).await?;
         let response = leave_group::Response::decode(VERSION, &mut Reader::new(&body)).ok()?;
-        Some(Answer::Leave(told(response.error_code).map(|()| Vec::new())))
+        Some(GroupResponse::Leave(told(response.error_code).map(|()| Vec::new())))
     }
 
-    async fn consumer_heartbeat(&self, ask: &ConsumerHeartbeatAsk) -> Option<Answer> {
+    async fn consumer_heartbeat(&self, ask: &ConsumerHeartbeatRequest) -> Option<GroupResponse> {
         const VERSION: i16 = 1;
         let topic = |key: &PartitionKey| consumer_group_heartbeat::TopicPartitions {
             topic_id: key.topic.0,
@@ -299,7 +303,10 @@ impl Groups {
         let response = consumer_group_heartbeat::Response::decode(VERSION, &mut Reader::new(&body)).ok()?;
         if response.error_code != ErrorCode::None {
             let text = response.error_message.unwrap_or_default().into_owned();
-            return Some(Answer::ConsumerHeartbeat(Err(Refusal::new(refusal(response.error_code), text))));
+            return Some(GroupResponse::ConsumerHeartbeat(Err(GroupRejection::new(
+                refusal(response.error_code),
+                text,
+            ))));
         }
         let keys = |assignment: consumer_group_heartbeat::Assignment| -> BTreeSet<PartitionKey> {
             let topics = assignment.topic_partitions.into_iter();
@@ -309,7 +316,7 @@ impl Groups {
             });
             keys.collect()
         };
-        Some(Answer::ConsumerHeartbeat(Ok(ConsumerHeartbeatAnswer {
+        Some(GroupResponse::ConsumerHeartbeat(Ok(ConsumerHeartbeatResponse {
             member: response.member_id.unwrap_or_default().into_owned(),
             epoch: response.member_epoch,
             interval: Duration::ZERO,
@@ -317,7 +324,7 @@ impl Groups {
         })))
     }
 
-    async fn commit_offsets(&self, ask: &CommitAsk) -> Option<Answer> {
+    async fn commit_offsets(&self, ask: &OffsetCommitRequest) -> Option<GroupResponse> {
         const VERSION: i16 = 9;
         let topics = ask.offsets.iter().map(|offset| {
             let partition = offset_commit::Partition {
@@ -341,10 +348,10 @@ impl Groups {
         let body = self.call(VERSION, &request).await?;
         let response = offset_commit::Response::decode(VERSION, &mut Reader::new(&body)).ok()?;
         let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-        Some(Answer::Commit(partitions.map(|p| told(p.error_code)).collect()))
+        Some(GroupResponse::Commit(partitions.map(|p| told(p.error_code)).collect()))
     }
 
-    async fn delete_offsets(&self, group: &str, partitions: &[(String, i32)]) -> Option<Answer> {
+    async fn delete_offsets(&self, group: &str, partitions: &[(String, i32)]) -> Option<GroupResponse> {
         const VERSION: i16 = 0;
         let topics = partitions.iter().map(|(name, partition_index)| offset_delete::Topic {
             name,
@@ -355,16 +362,16 @@ impl Groups {
         let response = offset_delete::Response::decode(VERSION, &mut Reader::new(&body)).ok()?;
         let results = response.topics.iter().flat_map(|topic| &topic.partitions);
         let results = results.map(|p| told(p.error_code)).collect();
-        Some(Answer::DeleteOffsets(told(response.error_code).map(|()| results)))
+        Some(GroupResponse::DeleteOffsets(told(response.error_code).map(|()| results)))
     }
 
     /// One request of a member, and its answer.
-    pub(super) async fn ask(&self, ask: Ask) -> Answer {
+    pub(super) async fn ask(&self, ask: GroupRequest) -> GroupResponse {
         self.answer(&ask).await.unwrap_or_else(|| sent_away(&ask))
     }
 
     /// One commit of somebody, and its answer: whether it stands.
-    pub(super) async fn commit(&self, who: MemberRef, place: Place) -> Result<bool, String> {
+    pub(super) async fn commit(&self, who: MemberRef, place: GroupPartition) -> Result<bool, String> {
         // Two that are on their way at once may overtake each other.
         if self.commits.borrow().is_waited_for(place) {
             return Ok(false);
@@ -379,7 +386,7 @@ impl Groups {
             metadata: String::new(),
         };
         let offsets = vec![offset];
-        let ask = Ask::Commit(CommitAsk {
+        let ask = GroupRequest::Commit(OffsetCommitRequest {
             who,
             knows_epochs: true,
             retention_ms: None,
@@ -387,14 +394,14 @@ impl Groups {
             offsets,
         });
         match self.ask(ask).await {
-            Answer::Commit(results) if results == [Ok(())] => {
+            GroupResponse::Commit(results) if results == [Ok(())] => {
                 let told = || format!("group {group} has committed {value}");
                 self.clients.world.note(&[5, value as u64], told);
                 self.commits.borrow_mut().acknowledge(place, value);
                 self.look(place).await?;
                 Ok(true)
             }
-            Answer::Commit(_) => {
+            GroupResponse::Commit(_) => {
                 self.commits.borrow_mut().refused(place, value);
                 // It may be durable all the same: the coordinator knows when it has read its log again.
                 self.look(place).await?;
@@ -406,17 +413,19 @@ impl Groups {
 }
 
 /// What somebody goes by who is not answered: as of a machine that does not know what the log holds.
-fn sent_away(ask: &Ask) -> Answer {
+fn sent_away(ask: &GroupRequest) -> GroupResponse {
     const AWAY: GroupError = GroupError::NotCoordinator;
     match ask {
-        Ask::Join(ask) => Answer::Join(Err((AWAY, ask.who.member.clone()))),
-        Ask::Sync(_) => Answer::Sync(Err(AWAY)),
-        Ask::Heartbeat(_) => Answer::Heartbeat(Err(AWAY)),
-        Ask::ConsumerHeartbeat(_) => Answer::ConsumerHeartbeat(Err(Refusal::new(AWAY, String::new()))),
-        Ask::Leave { .. } => Answer::Leave(Err(AWAY)),
-        Ask::Commit(ask) => Answer::Commit(vec![Err(AWAY); ask.offsets.len()]),
-        Ask::Delete { .. } => Answer::Delete(Err(AWAY)),
-        Ask::DeleteOffsets { .. } => Answer::DeleteOffsets(Err(AWAY)),
-        Ask::EndTransaction(_) => Answer::EndTransaction(Err(AWAY)),
+        GroupRequest::Join(ask) => GroupResponse::Join(Err((AWAY, ask.who.member.clone()))),
+        GroupRequest::Sync(_) => GroupResponse::Sync(Err(AWAY)),
+        GroupRequest::Heartbeat(_) => GroupResponse::Heartbeat(Err(AWAY)),
+        GroupRequest::ConsumerHeartbeat(_) => {
+            GroupResponse::ConsumerHeartbeat(Err(GroupRejection::new(AWAY, String::new())))
+        }
+        GroupRequest::Leave { .. } => GroupResponse::Leave(Err(AWAY)),
+        GroupRequest::Commit(ask) => GroupResponse::Commit(vec![Err(AWAY); ask.offsets.len()]),
+        GroupRequest::Delete { .. } => GroupResponse::Delete(Err(AWAY)),
+        GroupRequest::DeleteOffsets { .. } => GroupResponse::DeleteOffsets(Err(AWAY)),
+        GroupRequest::EndTransaction(_) => GroupResponse::EndTransaction(Err(AWAY)),
     }
 }

@@ -12,20 +12,20 @@ use engine::node::Setup;
 use super::clients::{Clients, Verdict};
 use super::commits::Commits;
 use super::consumer;
-use super::crew::{CLASSIC, Crew, NEW};
-use super::damage::Damage;
+use super::corruption::InjectedCorruption;
+use super::group_members::{CLASSIC, GroupClients, NEW};
 use super::groups::Groups;
-use super::plan::{self, Act, PRODUCERS, Plan, Scene};
+use super::plan::{self, Act, BrokerSetup, PRODUCERS, Plan};
 use super::producer::Producer;
 use super::topics::Topics;
-use crate::faults::{Buggify, CutAt};
+use crate::faults::{Buggify, CrashPoint};
 use crate::node::{SimNode, setup};
 use crate::random::Random;
-use crate::run::keep::Keep;
-use crate::run::plan::{self as disk, Crash, End, Weather};
+use crate::run::keep::ActSelection;
+use crate::run::plan::{self as disk, Crash, FaultProfile, StopKind};
 use crate::run::story::Story;
-use crate::run::topic::Finding;
-use crate::run::{Op, Outcome, upkeep};
+use crate::run::topic::CheckResult;
+use crate::run::{Op, Outcome, maintenance};
 use crate::world::World;
 
 /// A broker that was told to stop at a step and does not come there stops after this.
@@ -65,22 +65,22 @@ const SETTINGS: [(&str, &str); 13] = [
 
 pub(super) struct Machine {
     world: World,
-    scene: Scene,
+    scene: BrokerSetup,
     cores: u16,
     /// The last broker did not stop cleanly.
     is_unclean: bool,
     errors: disk::Act,
-    damage: Rc<Damage>,
+    damage: Rc<InjectedCorruption>,
     topics: Rc<Topics>,
     producers: Vec<Rc<Producer>>,
     commits: Rc<RefCell<Commits>>,
-    crew: Rc<Crew>,
+    crew: Rc<GroupClients>,
     verdict: Verdict,
     story: Story,
 }
 
 /// A broker that is up, and who talks to it.
-struct Life {
+struct BrokerIncarnation {
     clients: Rc<Clients>,
     groups: Rc<Groups>,
 }
@@ -90,7 +90,7 @@ const NO_WRITES: disk::Act =
 const NO_ERRORS: disk::Act = disk::Act::Errors { eio_ppm: 0, stall_ppm: 0, only: None };
 
 /// Runs a plan, or those of its acts that are kept.
-pub(super) fn run(plan: &Plan, keep: Option<&Keep>, printed: bool) -> Outcome {
+pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let scene = if keep.is_some_and(|k| k.calm) { plan.scene.calm() } else { plan.scene.clone() };
     let mut machine = Machine::new(scene);
     if printed {
@@ -103,7 +103,7 @@ pub(super) fn run(plan: &Plan, keep: Option<&Keep>, printed: bool) -> Outcome {
 }
 
 impl Machine {
-    fn new(scene: Scene) -> Machine {
+    fn new(scene: BrokerSetup) -> Machine {
         Machine {
             world: World::new(scene.world_seed),
             cores: scene.cores,
@@ -114,13 +114,13 @@ impl Machine {
             damage: Rc::default(),
             topics: Rc::default(),
             producers: (0..PRODUCERS).map(|number| Rc::new(Producer::new(number))).collect(),
-            crew: Rc::new(Crew::new()),
+            crew: Rc::new(GroupClients::new()),
             verdict: Verdict::default(),
             story: Story::default(),
         }
     }
 
-    fn carry_out(&mut self, plan: &Plan, keep: Option<&Keep>) -> Finding {
+    fn carry_out(&mut self, plan: &Plan, keep: Option<&ActSelection>) -> CheckResult {
         let Some(mut life) = self.start(None)? else { return Ok(()) };
         for (number, Op { after, act }) in plan.ops.iter().enumerate() {
             if keep.is_some_and(|keep| keep.acts.binary_search(&number).is_err()) {
@@ -142,12 +142,12 @@ impl Machine {
         self.at_last(life)
     }
 
-    fn judge(&self) -> Finding {
+    fn judge(&self) -> CheckResult {
         self.verdict.borrow_mut().take().map_or(Ok(()), Err)
     }
 
     /// The disk works: everybody is answered, and what is there after another start is what was promised.
-    fn at_last(&mut self, life: Life) -> Finding {
+    fn at_last(&mut self, life: BrokerIncarnation) -> CheckResult {
         self.heal();
         let mut waited = Duration::ZERO;
         while !life.clients.unanswered().is_empty() {
@@ -195,8 +195,8 @@ impl Machine {
     }
 
     /// Lets one act happen.
-    fn act(&mut self, life: &Life, act: &Act) {
-        let Life { clients, groups } = life;
+    fn act(&mut self, life: &BrokerIncarnation, act: &Act) {
+        let BrokerIncarnation { clients, groups } = life;
         let topics = || self.topics.clone();
         if act.group().is_some_and(|group| clients.may_have_lost_group(group)) {
             return;
@@ -257,16 +257,16 @@ impl Machine {
     }
 
     /// Ends a life.
-    fn stop(&mut self, life: Life, crash: &Crash) -> Finding {
+    fn stop(&mut self, life: BrokerIncarnation, crash: &Crash) -> CheckResult {
         if let Some((steps, side)) = crash.stop {
             let step = self.world.persist_steps() + steps;
-            self.world.cut_at(Some(CutAt { step, side }));
+            self.world.cut_at(Some(CrashPoint { step, side }));
         }
         let mut is_closed = false;
-        if crash.end == End::Close {
+        if crash.end == StopKind::Close {
             let clients = life.clients.clone();
             match self.world.run_until_cut(async move { clients.node.stop().await }) {
-                Some(Err(error)) if self.scene.weather == Weather::Fair => {
+                Some(Err(error)) if self.scene.weather == FaultProfile::Fair => {
                     return Err(format!("a clean stop fails: {error}"));
                 }
                 Some(closed) => {
@@ -282,10 +282,10 @@ impl Machine {
         self.judge()?;
         self.story.requests += life.clients.sent.get();
         for core in &life.clients.node.cores {
-            upkeep::judge(&core.shard, self.scene.weather == Weather::Fair, &mut self.story)?;
+            maintenance::judge(&core.shard, self.scene.weather == FaultProfile::Fair, &mut self.story)?;
             self.story.moved_live += core.counters.partitions_moved.get();
         }
-        self.down(crash.end != End::Kill, is_closed);
+        self.down(crash.end != StopKind::Kill, is_closed);
         if let Some(draw) = crash.spread {
             self.story.moved += 1;
             self.cores = plan::cores(draw);
@@ -320,10 +320,10 @@ impl Machine {
 
     /// Starts the broker, through starts that are cut short and such that fail, and compares what it has. `None` if it refuses
     /// to for damage, which it may.
-    fn start(&mut self, crash: Option<&Crash>) -> Result<Option<Life>, String> {
+    fn start(&mut self, crash: Option<&Crash>) -> Result<Option<BrokerIncarnation>, String> {
         for (steps, side) in crash.iter().flat_map(|crash| &crash.recoveries) {
             let step = self.world.persist_steps() + steps;
-            self.world.cut_at(Some(CutAt { step, side: *side }));
+            self.world.cut_at(Some(CrashPoint { step, side: *side }));
             if self.boot().is_none() {
                 self.story.recoveries_cut += 1;
                 self.story.stops_at_steps += 1;
@@ -339,7 +339,7 @@ impl Machine {
                     self.damage.tell();
                     return Ok(None);
                 }
-                Err(error) if self.scene.weather == Weather::Fair || tries > STARTS_MAX => {
+                Err(error) if self.scene.weather == FaultProfile::Fair || tries > STARTS_MAX => {
                     return Err(format!("it does not start: {error}"));
                 }
                 Err(_) => {
@@ -355,7 +355,7 @@ impl Machine {
         // What is there is compared on a disk that works.
         self.set_errors(&NO_ERRORS);
         let capacity = self.world.capacity(None);
-        let is_rough = self.scene.weather != Weather::Fair;
+        let is_rough = self.scene.weather != FaultProfile::Fair;
         let clients =
             Clients::new(self.world.clone(), node, is_rough, self.damage.clone(), self.verdict.clone());
         clients.hear_of_journals(&self.topics.all())?;
@@ -365,14 +365,14 @@ impl Machine {
         let groups_loaded: usize =
             clients.node.cores.iter().map(|core| core.groups.group_list().0.len()).sum();
         self.story.groups_loaded += groups_loaded as u64;
-        if self.scene.weather != Weather::Full {
+        if self.scene.weather != FaultProfile::Full {
             let shard = clients.node.cores[0].shard.clone();
-            clients.run(upkeep::see_time_written(self.world.clone(), shard));
+            clients.run(maintenance::see_time_written(self.world.clone(), shard));
         }
         self.world.capacity(capacity);
         self.set_errors(&self.errors);
         self.world.faults(|f| f.buggify = self.scene.buggify);
-        Ok(Some(Life { clients, groups }))
+        Ok(Some(BrokerIncarnation { clients, groups }))
     }
 
     fn boot(&mut self) -> Option<Result<SimNode, String>> {

@@ -24,8 +24,8 @@
 mod clients;
 mod commits;
 mod consumer;
-mod crew;
-mod damage;
+mod corruption;
+mod group_members;
 mod groups;
 mod machine;
 mod partition;
@@ -33,10 +33,10 @@ pub mod plan;
 mod producer;
 mod topics;
 
-use super::keep::Keep;
-use super::{Outcome, Planned};
+use super::keep::ActSelection;
+use super::{Outcome, SimulationPlan};
 
-impl Planned for plan::Plan {
+impl SimulationPlan for plan::Plan {
     fn world_seed(&self) -> u64 {
         self.scene.world_seed
     }
@@ -49,7 +49,7 @@ impl Planned for plan::Plan {
         self.ops.get(act).is_some_and(|op| matches!(op.act, plan::Act::Crash(_)))
     }
 
-    fn carry_out(&self, keep: Option<&Keep>, printed: bool) -> Outcome {
+    fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {
         machine::run(self, keep, printed)
     }
 }

@@ -18,7 +18,7 @@ use wire::{ErrorCode, List, Message, Reader, fetch, list_offsets};
 use super::clients::Clients;
 use crate::node::Connection;
 use crate::run::ledger::Ledger;
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 /// Where the part of a batch begins that a broker leaves as it is: base offset, length, epoch and format lie before.
 const KEPT_FROM: usize = 17;
@@ -40,7 +40,7 @@ pub(super) enum Presence {
 }
 
 /// A batch that somebody sent.
-struct Sent {
+struct SentBatch {
     records: i64,
     time: i64,
     base: Option<i64>,
@@ -55,7 +55,7 @@ pub(super) struct Partition {
     /// It may lose with its power what was acknowledged.
     pub(super) is_relaxed: bool,
     pub(super) ledger: RefCell<Ledger>,
-    sent: RefCell<BTreeMap<Vec<u8>, Sent>>,
+    sent: RefCell<BTreeMap<Vec<u8>, SentBatch>>,
     /// Acknowledged behind the ledger's end: how many records, by their first offset.
     ahead: RefCell<BTreeMap<i64, i64>>,
     /// What it lies in was damaged, and people were told.
@@ -65,7 +65,7 @@ pub(super) struct Partition {
 }
 
 /// What a look at the log brings.
-enum Look {
+enum LogObservation {
     /// The high watermark, and batches.
     Batches(i64, Vec<u8>),
     /// Nothing below this offset can be read any more.
@@ -120,7 +120,7 @@ impl Partition {
 
     /// Somebody will send this batch.
     pub(super) fn send(&self, batch: &[u8], records: i64, time: i64) {
-        let sent = Sent { records, time, base: None };
+        let sent = SentBatch { records, time, base: None };
         self.sent.borrow_mut().insert(batch[KEPT_FROM..].to_vec(), sent);
     }
 
@@ -130,7 +130,7 @@ impl Partition {
     }
 
     /// Its producer was told where it stands.
-    pub(super) fn acknowledge(&self, batch: &[u8], base: i64) -> Finding {
+    pub(super) fn acknowledge(&self, batch: &[u8], base: i64) -> CheckResult {
         self.ledger.borrow_mut().acknowledge(Offset(base));
         if self.is_given_up.get() {
             return Ok(());
@@ -183,7 +183,7 @@ impl Partition {
     }
 
     /// The batch at the end of what is known.
-    fn learn(&self, ledger: &mut Ledger, batch: &[u8]) -> Finding {
+    fn learn(&self, ledger: &mut Ledger, batch: &[u8]) -> CheckResult {
         let header = BatchHeader::peek(batch).expect("peeked before");
         let (base, epoch) = (header.base_offset(), header.leader_epoch());
         let mut sent = self.sent.borrow_mut();
@@ -216,7 +216,7 @@ impl Partition {
     }
 
     /// Reads all of it and compares it with what was promised, before anybody else lives.
-    pub(super) async fn verify(&self, clients: &Clients, connection: &mut Connection) -> Finding {
+    pub(super) async fn verify(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         let acknowledged = self.ahead.borrow().last_key_value().map_or(0, |(base, records)| base + records);
         let promised = self.ledger.borrow().promised_end().max(acknowledged);
         match self.compare(clients, connection).await {
@@ -232,7 +232,7 @@ impl Partition {
         }
     }
 
-    async fn compare(&self, clients: &Clients, connection: &mut Connection) -> Finding {
+    async fn compare(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         let start = self.offset_at(clients, connection, list_offsets::EARLIEST).await?;
         let end = self.offset_at(clients, connection, list_offsets::LATEST).await?;
         let is_given_up = self.is_given_up.get();
@@ -242,8 +242,8 @@ impl Partition {
         let mut next = start;
         while next < end {
             let (high_watermark, bytes) = match self.fetch(clients, connection, next).await? {
-                Look::Batches(high_watermark, bytes) => (high_watermark, bytes),
-                Look::Damaged(end) => {
+                LogObservation::Batches(high_watermark, bytes) => (high_watermark, bytes),
+                LogObservation::Damaged(end) => {
                     next = end;
                     continue;
                 }
@@ -267,12 +267,12 @@ impl Partition {
         self.verify_time(clients, connection).await
     }
 
-    fn ends_at(&self, start: i64, end: i64) -> Finding {
+    fn ends_at(&self, start: i64, end: i64) -> CheckResult {
         self.ledger.borrow_mut().ends_at(Offset(start), Offset(end)).map(drop).map_err(|e| self.told(&e))
     }
 
     /// A record is found by its time.
-    async fn verify_time(&self, clients: &Clients, connection: &mut Connection) -> Finding {
+    async fn verify_time(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         let times = self.ledger.borrow().times();
         // Who asks for a time is not told of what is fenced.
         if times.is_empty() || clients.is_damaged(self) {
@@ -319,7 +319,12 @@ impl Partition {
     }
 
     /// Reads without waiting.
-    async fn fetch(&self, clients: &Clients, connection: &mut Connection, from: i64) -> Result<Look, String> {
+    async fn fetch(
+        &self,
+        clients: &Clients,
+        connection: &mut Connection,
+        from: i64,
+    ) -> Result<LogObservation, String> {
         const VERSION: i16 = 13;
         let partitions = [fetch::Partition {
             partition: self.key.index,
@@ -344,12 +349,12 @@ impl Partition {
             let told = topic.partitions.iter().next();
             let told = told.ok_or_else(|| self.told("a read without a partition"))?;
             if let Some(end) = clients.pass_over(self, from, told.error_code)? {
-                return Ok(Look::Damaged(end));
+                return Ok(LogObservation::Damaged(end));
             }
             match told.error_code {
                 ErrorCode::None => {
                     let bytes = told.records.as_bytes().unwrap_or_default().to_vec();
-                    return Ok(Look::Batches(told.high_watermark, bytes));
+                    return Ok(LogObservation::Batches(told.high_watermark, bytes));
                 }
                 error if clients.excuses(error) && tried < AGAIN_MAX => clients.world.sleep(AGAIN).await,
                 error => return Err(self.told(&format!("a read at {from} is refused: {error:?}"))),

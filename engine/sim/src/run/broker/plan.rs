@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::crew::{CLASSIC, MEMBERS, NEW};
+use super::group_members::{CLASSIC, MEMBERS, NEW};
 use super::topics::{LASTING, PASSING};
 use crate::faults::Buggify;
 use crate::random::Random;
 use crate::run::Op;
-use crate::run::plan::{self, Crash, JUMP_MS_MAX, Weather};
+use crate::run::plan::{self, Crash, FaultProfile, JUMP_MS_MAX};
 
 /// Producers, of four kinds.
 pub(super) const PRODUCERS: usize = 4;
@@ -32,7 +32,7 @@ const CORES_MAX: u64 = 3;
 
 /// How the broker is set up.
 #[derive(Clone, Debug)]
-pub struct Scene {
+pub struct BrokerSetup {
     pub(super) world_seed: u64,
     pub(super) cores: u16,
     pub(super) journal_bytes_first: u64,
@@ -44,7 +44,7 @@ pub struct Scene {
     pub(super) delete_retention_ms: u64,
     /// Memory for the keys of a compaction, of each core, bytes.
     pub(super) dedupe_bytes: u64,
-    pub(super) weather: Weather,
+    pub(super) weather: FaultProfile,
     pub(super) buggify: Buggify,
 }
 
@@ -96,7 +96,7 @@ impl Act {
 /// Everything that a seed decides before anything runs.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    pub(super) scene: Scene,
+    pub(super) scene: BrokerSetup,
     /// In order.
     pub ops: Vec<Op<Act>>,
 }
@@ -116,14 +116,14 @@ impl Plan {
 
     fn draw(seed: u64, rough: bool) -> Plan {
         let mut random = Random::new(seed);
-        let scene = Scene::draw(&mut random, rough);
+        let scene = BrokerSetup::draw(&mut random, rough);
         let mut ops = Vec::new();
         for _ in 0..random.within(2..6) {
             if rough && random.coin() {
                 let trouble = scene.weather.trouble(&mut random);
                 ops.push(Op { after: Duration::ZERO, act: Act::Trouble(trouble) });
             }
-            if scene.weather == Weather::Errors && random.coin() {
+            if scene.weather == FaultProfile::Errors && random.coin() {
                 let (group, topic) = (random.index(GROUPS), random.index(LASTING));
                 let act = Act::Outage { ms: random.within(1..OUTAGE_MS_MAX), group, topic };
                 ops.push(Op { after: Duration::ZERO, act });
@@ -145,25 +145,25 @@ impl Plan {
     }
 }
 
-impl Scene {
+impl BrokerSetup {
     /// How long offsets of groups are kept.
     pub(super) fn offsets_retention(&self) -> Duration {
         Duration::from_secs(self.offsets_retention_minutes * 60)
     }
 
     /// The same with nothing rare made usual.
-    pub(super) fn calm(&self) -> Scene {
-        Scene { buggify: Buggify::default(), ..self.clone() }
+    pub(super) fn calm(&self) -> BrokerSetup {
+        BrokerSetup { buggify: Buggify::default(), ..self.clone() }
     }
 
-    fn draw(random: &mut Random, rough: bool) -> Scene {
+    fn draw(random: &mut Random, rough: bool) -> BrokerSetup {
         let journal_bytes_first = (512 * 1024) << random.within(0..2);
         let weather = match random.within(0..5) {
-            0 => Weather::Full,
-            1 | 2 => Weather::Damage,
-            _ => Weather::Errors,
+            0 => FaultProfile::Full,
+            1 | 2 => FaultProfile::Damage,
+            _ => FaultProfile::Errors,
         };
-        Scene {
+        BrokerSetup {
             world_seed: random.bits(),
             cores: random.within(1..CORES_MAX + 1) as u16,
             journal_bytes_first,
@@ -173,7 +173,7 @@ impl Scene {
             delete_retention_ms: [0, 20, 1_000, 86_400_000][random.index(4)],
             // Room for three keys makes every round a partial one.
             dedupe_bytes: [72, 512, 1 << 20][random.index(3)],
-            weather: if rough { weather } else { Weather::Fair },
+            weather: if rough { weather } else { FaultProfile::Fair },
             buggify: Buggify::draw(random),
         }
     }

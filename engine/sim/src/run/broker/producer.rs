@@ -14,7 +14,7 @@ use super::partition::Partition;
 use super::topics::Topics;
 use crate::node::Connection;
 use crate::random::Random;
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 /// By topic id.
 const VERSION: i16 = 13;
@@ -33,7 +33,7 @@ const AGAIN_MAX: u32 = 40;
 const VALUE_BYTES: [u64; 3] = [300, 2_500, 60_000];
 
 /// A batch, and where it goes.
-type Sending = (Rc<Partition>, Vec<u8>);
+type OutgoingBatch = (Rc<Partition>, Vec<u8>);
 
 pub(super) struct Producer {
     acks: i16,
@@ -44,7 +44,7 @@ pub(super) struct Producer {
     /// Partitions that have taken a batch of it.
     known: RefCell<BTreeSet<PartitionKey>>,
     /// In order, by partition.
-    unanswered: RefCell<BTreeMap<PartitionKey, VecDeque<Sending>>>,
+    unanswered: RefCell<BTreeMap<PartitionKey, VecDeque<OutgoingBatch>>>,
     /// Makes every batch another.
     next: Cell<u64>,
     /// Batches that were sent again and known.
@@ -82,7 +82,7 @@ impl Producer {
         clients: Rc<Clients>,
         topics: Rc<Topics>,
         draw: u64,
-    ) -> Finding {
+    ) -> CheckResult {
         if self.is_busy.replace(true) {
             return Ok(());
         }
@@ -100,7 +100,7 @@ impl Producer {
         Ok(())
     }
 
-    async fn init(&self, clients: &Clients, connection: &mut Connection) -> Finding {
+    async fn init(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         const VERSION: i16 = 4;
         let request = init_producer_id::Request::default();
         let Some(body) = clients.call(connection, VERSION, &request).await else { return Ok(()) };
@@ -155,7 +155,12 @@ impl Producer {
     }
 
     /// Sends until all is answered, or nobody answers.
-    async fn send_all(&self, clients: &Clients, connection: &mut Connection, random: &mut Random) -> Finding {
+    async fn send_all(
+        &self,
+        clients: &Clients,
+        connection: &mut Connection,
+        random: &mut Random,
+    ) -> CheckResult {
         for _ in 0..AGAIN_MAX {
             let requests = self.next_requests(random.within(1..IN_FLIGHT_MAX + 1) as usize);
             if requests.is_empty() {
@@ -194,15 +199,15 @@ impl Producer {
     }
 
     /// The next batch of each partition is a request, and the one behind it the next.
-    fn next_requests(&self, most: usize) -> Vec<Vec<Sending>> {
+    fn next_requests(&self, most: usize) -> Vec<Vec<OutgoingBatch>> {
         let mut unanswered = self.unanswered.borrow_mut();
         unanswered.retain(|_, list| !list.is_empty());
         let level = |n: usize| unanswered.values().filter_map(|list| list.get(n).cloned()).collect();
-        (0..most).map(level).take_while(|request: &Vec<Sending>| !request.is_empty()).collect()
+        (0..most).map(level).take_while(|request: &Vec<OutgoingBatch>| !request.is_empty()).collect()
     }
 
     /// Of these nobody asks any more.
-    fn forget(&self, requests: &[Vec<Sending>]) {
+    fn forget(&self, requests: &[Vec<OutgoingBatch>]) {
         let mut unanswered = self.unanswered.borrow_mut();
         for (partition, _) in requests.iter().flatten() {
             unanswered.get_mut(&partition.key).expect("it was sent from there").pop_front();
@@ -213,7 +218,7 @@ impl Producer {
     fn answered(
         &self,
         clients: &Clients,
-        sendings: &[Sending],
+        sendings: &[OutgoingBatch],
         body: &[u8],
         is_refused: bool,
     ) -> Result<bool, String> {
@@ -266,8 +271,8 @@ impl Producer {
         &self,
         clients: &Clients,
         connection: &mut Connection,
-        sendings: &[Sending],
-    ) -> Finding {
+        sendings: &[OutgoingBatch],
+    ) -> CheckResult {
         let asked = send(clients, connection, self.acks, sendings);
         let Some(body) = clients.hear(connection, asked).await else { return Ok(()) };
         for ((partition, batch), (error, base)) in sendings.iter().zip(results(sendings, &body)?) {
@@ -289,9 +294,10 @@ fn send(
     clients: &Clients,
     connection: &mut Connection,
     acks: i16,
-    sendings: &[Sending],
-) -> super::clients::Asked {
-    let topics: Vec<&[Sending]> = sendings.chunk_by(|(a, _), (b, _)| a.key.topic == b.key.topic).collect();
+    sendings: &[OutgoingBatch],
+) -> super::clients::InFlightRequest {
+    let topics: Vec<&[OutgoingBatch]> =
+        sendings.chunk_by(|(a, _), (b, _)| a.key.topic == b.key.topic).collect();
     let partitions: Vec<Vec<produce::PartitionData<'_>>> = topics.iter().map(|topic| data(topic)).collect();
     let topics: Vec<produce::TopicData<'_>> = topics
         .iter()
@@ -311,7 +317,7 @@ fn send(
     clients.ask(connection, VERSION, &request)
 }
 
-fn data(sendings: &[Sending]) -> Vec<produce::PartitionData<'_>> {
+fn data(sendings: &[OutgoingBatch]) -> Vec<produce::PartitionData<'_>> {
     sendings
         .iter()
         .map(|(partition, batch)| produce::PartitionData {
@@ -322,7 +328,7 @@ fn data(sendings: &[Sending]) -> Vec<produce::PartitionData<'_>> {
 }
 
 /// What became of each batch, in the order of the request: an error, and where it stands.
-fn results(sendings: &[Sending], body: &[u8]) -> Result<Vec<(ErrorCode, i64)>, String> {
+fn results(sendings: &[OutgoingBatch], body: &[u8]) -> Result<Vec<(ErrorCode, i64)>, String> {
     let response = produce::Response::decode(VERSION, &mut Reader::new(body)).map_err(|e| e.to_string())?;
     let mut results = Vec::new();
     for topic in &response.responses {

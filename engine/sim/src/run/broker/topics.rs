@@ -19,7 +19,7 @@ use super::clients::Clients;
 use super::partition::{Partition, Presence};
 use crate::node::Connection;
 use crate::random::Random;
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 /// Topics that groups read: they stay.
 pub(super) const LASTING: usize = 3;
@@ -58,7 +58,7 @@ pub(super) struct Topic {
 
 /// A creation without an answer.
 #[derive(Clone)]
-struct Wanted {
+struct UnconfirmedTopic {
     partitions: i32,
     flush_messages: u64,
 }
@@ -67,7 +67,7 @@ struct Wanted {
 pub(super) struct Topics {
     /// All that ever were.
     list: RefCell<Vec<Rc<Topic>>>,
-    wanted: RefCell<BTreeMap<String, Wanted>>,
+    wanted: RefCell<BTreeMap<String, UnconfirmedTopic>>,
     /// Names that somebody is at work on, or of which nobody knows before the next start.
     taken: [Cell<bool>; PASSING],
     pub(super) created: Cell<u64>,
@@ -77,7 +77,7 @@ pub(super) struct Topics {
 }
 
 impl Topic {
-    fn new(id: Uuid, name: &str, wanted: &Wanted) -> Topic {
+    fn new(id: Uuid, name: &str, wanted: &UnconfirmedTopic) -> Topic {
         let settings = TopicSettings { flush_messages: wanted.flush_messages, ..TopicSettings::default() };
         let topic = Topic {
             name: name.to_owned(),
@@ -142,13 +142,13 @@ impl Topics {
     }
 
     /// Creates the topics that stay, where they are not there yet.
-    pub(super) async fn create_lasting(&self, clients: &Clients, connection: &mut Connection) -> Finding {
+    pub(super) async fn create_lasting(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         for name in (0..LASTING).map(topic_name) {
             for _ in 0..AGAIN_MAX {
                 if self.find(&name).is_some() {
                     break;
                 }
-                let wanted = Wanted { partitions: LASTING_PARTITIONS, flush_messages: 1 };
+                let wanted = UnconfirmedTopic { partitions: LASTING_PARTITIONS, flush_messages: 1 };
                 if !self.create(clients, connection, &name, wanted).await? {
                     self.compare(clients, connection).await?;
                 }
@@ -164,7 +164,7 @@ impl Topics {
         clients: &Clients,
         connection: &mut Connection,
         name: &str,
-        wanted: Wanted,
+        wanted: UnconfirmedTopic,
     ) -> Result<bool, String> {
         const VERSION: i16 = 7;
         self.wanted.borrow_mut().insert(name.to_owned(), wanted.clone());
@@ -200,7 +200,12 @@ impl Topics {
     }
 
     /// Somebody creates the topic of a name, or alters, grows or deletes it.
-    pub(super) async fn change(self: Rc<Self>, clients: Rc<Clients>, number: usize, draw: u64) -> Finding {
+    pub(super) async fn change(
+        self: Rc<Self>,
+        clients: Rc<Clients>,
+        number: usize,
+        draw: u64,
+    ) -> CheckResult {
         if self.taken[number].replace(true) {
             return Ok(());
         }
@@ -212,7 +217,8 @@ impl Topics {
                 let partitions = random.within(1..PARTITIONS_MAX) as i32;
                 let relaxed = random.within(0..3) == 0;
                 let flush_messages = if relaxed { random.within(2..100) } else { 1 };
-                self.create(&clients, &mut connection, &name, Wanted { partitions, flush_messages }).await?
+                self.create(&clients, &mut connection, &name, UnconfirmedTopic { partitions, flush_messages })
+                    .await?
             }
             Some(topic) => match random.within(0..4) {
                 0 => self.delete(&clients, &mut connection, &topic).await?,
@@ -318,7 +324,7 @@ impl Topics {
     }
 
     /// The broker has started: what is there of what was asked for, and is what was answered?
-    pub(super) async fn compare(&self, clients: &Clients, connection: &mut Connection) -> Finding {
+    pub(super) async fn compare(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         const VERSION: i16 = 12;
         self.taken.iter().for_each(|name| name.set(false));
         let request = metadata::Request {

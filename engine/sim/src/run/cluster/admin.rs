@@ -16,7 +16,7 @@ use super::ledger::Partition;
 use super::plan::{Plan, Topic};
 use super::transactor;
 use crate::random::Random;
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 /// How often somebody looks whether there is one who joins.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -60,7 +60,7 @@ pub(super) async fn create_first(
     plan: &Plan,
     topics: &[Topic],
     mut random: Random,
-) -> Finding {
+) -> CheckResult {
     let mut connection = brokers.connect(random.index(plan.first), &mut random).ok_or("nobody serves")?;
     let names: Vec<_> =
         topics.iter().enumerate().map(|(n, topic)| (format!("t{n}"), settings(topic))).collect();
@@ -187,7 +187,7 @@ pub(super) async fn delete(
     partition: &Partition,
     limit: i64,
     random: &mut Random,
-) -> Finding {
+) -> CheckResult {
     const VERSION: i16 = 2;
     let Some((leader, _)) = brokers.leader(&partition.topic, partition.index, random) else { return Ok(()) };
     let Some(mut connection) = brokers.connect(leader, random) else { return Ok(()) };

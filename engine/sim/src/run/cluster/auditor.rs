@@ -17,7 +17,7 @@ use super::plan::Plan;
 use super::read_back::{ReplicaLog, check_identical, read_replicas};
 use super::transactor::{GROUP, PARTITIONS, TOPIC, TRANSACTORS, Transactor, coordinator};
 use crate::random::Random;
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 /// The longest pause between two fetches, ms.
 const PAUSE_MS_MAX: u64 = 100;
@@ -99,7 +99,7 @@ impl Auditor {
         }
     }
 
-    async fn tail(&self, brokers: &Brokers, partition: &Partition, random: &mut Random) -> Finding {
+    async fn tail(&self, brokers: &Brokers, partition: &Partition, random: &mut Random) -> CheckResult {
         let tail = &self.tails[partition.index as usize];
         let leader = brokers.leader(TOPIC, partition.index, random);
         let leader = leader.filter(|(_, epoch)| *epoch >= tail.borrow().leader_epoch);
@@ -122,7 +122,7 @@ impl Auditor {
     }
 
     /// Checks every replica of a healed cluster whose producers have ended their transactions.
-    pub(super) async fn check(&self, brokers: &Brokers, random: &mut Random) -> Finding {
+    pub(super) async fn check(&self, brokers: &Brokers, random: &mut Random) -> CheckResult {
         let failure = |partition: &Partition, log: &ReplicaLog, error: String| {
             partition.told(&log.failure(&format!("{error}\n{}", log.range.describe())))
         };
@@ -151,7 +151,7 @@ impl Auditor {
         self.history.check_offsets(&offsets)
     }
 
-    fn check_log(&self, brokers: &Brokers, partition: &Partition, log: &ReplicaLog) -> Finding {
+    fn check_log(&self, brokers: &Brokers, partition: &Partition, log: &ReplicaLog) -> CheckResult {
         let (tail, mut story) = (self.tails[partition.index as usize].borrow(), brokers.story.borrow_mut());
         let is_removed = |offset: &&i64| **offset >= log.log_start && !log.range.markers.contains(offset);
         story.markers_removed += tail.markers.iter().filter(is_removed).count() as u64;

@@ -9,7 +9,7 @@ use wire::{ErrorCode, Message, Reader, find_coordinator, offset_commit, offset_f
 
 use super::brokers::Brokers;
 use crate::random::Random;
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 /// The group, and a partition that is there in any world.
 const GROUP: &str = "group";
@@ -51,7 +51,7 @@ impl Committer {
     }
 
     /// Asks the coordinator. What an older one says that nobody has told of it yet does not count.
-    async fn look(&self, brokers: &Brokers, random: &mut Random) -> Finding {
+    async fn look(&self, brokers: &Brokers, random: &mut Random) -> CheckResult {
         let promised = self.promised.get();
         let offsets = || Some(brokers.newest()?.topic(OFFSETS_TOPIC)?.clone());
         let (Some(image), before) = (brokers.newest(), offsets()) else { return Ok(()) };
@@ -69,7 +69,7 @@ impl Committer {
     }
 
     /// Compares what is committed, of a cluster at rest, with what was promised.
-    pub(super) async fn check(&self, brokers: &Brokers, mut random: Random) -> Finding {
+    pub(super) async fn check(&self, brokers: &Brokers, mut random: Random) -> CheckResult {
         let promised = self.promised.get();
         for _ in 0..AGAIN_MAX {
             if let Some(committed) = committed(brokers, random.index(brokers.count), &mut random).await {

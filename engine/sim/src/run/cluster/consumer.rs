@@ -26,7 +26,7 @@ const ANYWHERE: usize = 4;
 
 /// Where it stands in a partition.
 #[derive(Clone, Copy)]
-struct Place {
+struct ConsumerPosition {
     next: i64,
     /// The newest leader epoch that it was told of: it goes back to no older leader.
     epoch: i32,
@@ -36,7 +36,7 @@ struct Place {
 
 /// Reads for as long as the world stands.
 pub(super) async fn consume(brokers: Rc<Brokers>, partitions: Vec<Rc<Partition>>, mut random: Random) {
-    let mut places = vec![Place { next: 0, epoch: 0, last_epoch: -1 }; partitions.len()];
+    let mut places = vec![ConsumerPosition { next: 0, epoch: 0, last_epoch: -1 }; partitions.len()];
     loop {
         let rest = Duration::from_millis(random.within(1..REST_MS));
         brokers.world.sleep(rest).await;
@@ -53,7 +53,7 @@ pub(super) async fn consume(brokers: Rc<Brokers>, partitions: Vec<Rc<Partition>>
 async fn read(
     brokers: &Brokers,
     partition: &Partition,
-    place: &mut Place,
+    place: &mut ConsumerPosition,
     random: &mut Random,
 ) -> Result<(), String> {
     let leader = brokers.leader(&partition.topic, partition.index, random);

@@ -12,7 +12,7 @@ use super::fetch::{ConsumedRecord, IsolationLevel};
 use super::read_back::ReplicaLog;
 use crate::random::Random;
 use crate::run::story::Story;
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 /// Keys that each producer overwrites in a partition.
 const REUSED_KEYS: usize = 6;
@@ -25,7 +25,7 @@ pub(super) type Txn = (usize, u64);
 
 /// The outcome of a transaction, as its producer knows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum Fate {
+pub(super) enum TxnOutcome {
     /// The producer has not asked to end it.
     #[default]
     Open,
@@ -49,7 +49,7 @@ struct SentRecord {
 
 #[derive(Debug, Default)]
 struct TxnState {
-    fate: Fate,
+    fate: TxnOutcome,
     has_records: bool,
     was_read_committed: bool,
     commits_offset: bool,
@@ -57,7 +57,7 @@ struct TxnState {
 
 impl TxnState {
     fn is_committed(&self) -> bool {
-        self.fate == Fate::Committed || self.was_read_committed
+        self.fate == TxnOutcome::Committed || self.was_read_committed
     }
 }
 
@@ -107,7 +107,7 @@ impl History {
         self.transactions.borrow_mut().entry(txn).or_default().commits_offset = true;
     }
 
-    pub(super) fn end(&self, txn: Txn, fate: Fate) {
+    pub(super) fn end(&self, txn: Txn, fate: TxnOutcome) {
         self.transactions.borrow_mut().entry(txn).or_default().fate = fate;
     }
 
@@ -133,7 +133,7 @@ impl History {
         }
         let txn = transactions.entry(sent.txn).or_default();
         if isolation == IsolationLevel::ReadCommitted {
-            if matches!(txn.fate, Fate::Open | Fate::Aborted) {
+            if matches!(txn.fate, TxnOutcome::Open | TxnOutcome::Aborted) {
                 return Err(format!("an {:?} record is read as committed: {sent:?}", txn.fate));
             }
             txn.was_read_committed = true;
@@ -142,7 +142,7 @@ impl History {
     }
 
     /// Checks a record that the tailing consumer received.
-    pub(super) fn tail(&self, partition: i32, record: &ConsumedRecord) -> Finding {
+    pub(super) fn tail(&self, partition: i32, record: &ConsumedRecord) -> CheckResult {
         let id = self.observe(partition, record, IsolationLevel::ReadCommitted)?;
         self.records.borrow_mut()[id].was_tailed = true;
         Ok(())
@@ -161,7 +161,7 @@ impl History {
         log: &ReplicaLog,
         tailed_to: i64,
         story: &mut Story,
-    ) -> Finding {
+    ) -> CheckResult {
         let (records, transactions) = (self.records.borrow(), self.transactions.borrow());
         let is_committed = |id: &usize| transactions[&records[*id].txn].is_committed();
         let (mut served, mut served_by_key, mut by_producer) =
@@ -201,7 +201,7 @@ impl History {
     }
 
     /// Checks that each producer's consumer offset is the one of its last committed transaction.
-    pub(super) fn check_offsets(&self, offsets: &[i64]) -> Finding {
+    pub(super) fn check_offsets(&self, offsets: &[i64]) -> CheckResult {
         let mut expected = vec![-1; offsets.len()];
         for (txn, state) in &*self.transactions.borrow() {
             if state.commits_offset && state.is_committed() {

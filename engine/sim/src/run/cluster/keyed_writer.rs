@@ -8,7 +8,7 @@ use engine::record::{BatchBuilder, Codec};
 use wire::{ErrorCode, List, Message, Reader, Records, produce};
 
 use super::brokers::Brokers;
-use super::history::{Fate, History, Txn};
+use super::history::{History, Txn, TxnOutcome};
 use super::ledger::Partition;
 use super::producer::init;
 use super::transactor::TRANSACTORS;
@@ -61,13 +61,13 @@ impl KeyedWriter {
                 let (mut builder, now) = (BatchBuilder::new(Codec::None), brokers.world.now().wall.0);
                 builder.set_producer(id, epoch, sequence);
                 self.history.fill(&mut builder, (self.pending(), self.partition.index), now, &mut random);
-                self.history.end(self.pending(), Fate::Unsure);
+                self.history.end(self.pending(), TxnOutcome::Unsure);
                 sequence += builder.count();
                 builder.finish()
             });
             match self.send(&brokers, batch, &mut random).await {
                 Some(ErrorCode::None | ErrorCode::DuplicateSequenceNumber) => {
-                    self.history.end(self.pending(), Fate::Committed);
+                    self.history.end(self.pending(), TxnOutcome::Committed);
                     self.acknowledged.set(self.acknowledged.get() + 1);
                     in_flight = None;
                 }

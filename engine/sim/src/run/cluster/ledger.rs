@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hasher};
 
 use engine::record::BatchHeader;
 
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 /// Where the bytes of a batch begin that a leader does not write.
 const CLIENTS_BYTES: usize = 16;
@@ -42,7 +42,7 @@ pub(super) struct Batch {
 
 /// Who sent a batch, and as which of his.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Sent {
+struct BatchOrigin {
     producer: usize,
     number: u64,
     /// It may be there once only.
@@ -50,14 +50,14 @@ struct Sent {
 }
 
 /// The newest unclean election that somebody knew of, by its leader epoch; −1 before any.
-pub(super) type Since = i32;
+pub(super) type UncleanEpoch = i32;
 
 /// What was sent, and what of it must stay where it is.
 #[derive(Default)]
 pub(super) struct Ledger {
-    sent: BTreeMap<u64, Sent>,
+    sent: BTreeMap<u64, BatchOrigin>,
     /// By their first offsets, and by what the leader knew who acknowledged them; with his leader epoch, or a later one.
-    acknowledged: BTreeMap<(i64, Since), (u64, i32)>,
+    acknowledged: BTreeMap<(i64, UncleanEpoch), (u64, i32)>,
     /// Their producers were told that they are there, and not where.
     kept: BTreeSet<u64>,
     /// By their first offsets and epochs.
@@ -97,7 +97,7 @@ pub(super) fn batches(mut bytes: &[u8]) -> Vec<Batch> {
 
 impl Ledger {
     pub(super) fn send(&mut self, batch: &[u8], producer: usize, number: u64, is_idempotent: bool) {
-        self.sent.insert(content(batch), Sent { producer, number, is_idempotent });
+        self.sent.insert(content(batch), BatchOrigin { producer, number, is_idempotent });
     }
 
     /// All in-sync replicas have it there. Whether that was known.
@@ -105,7 +105,7 @@ impl Ledger {
         &mut self,
         batch: &[u8],
         first: i64,
-        since: Since,
+        since: UncleanEpoch,
         epoch: i32,
     ) -> Result<bool, String> {
         let content = content(batch);
@@ -114,7 +114,7 @@ impl Ledger {
         if before.is_some_and(|(other, _)| other != content) {
             return Err(format!("two batches are acknowledged at {first}"));
         }
-        let elsewhere = |(at, (other, _)): (&(i64, Since), &(u64, i32))| {
+        let elsewhere = |(at, (other, _)): (&(i64, UncleanEpoch), &(u64, i32))| {
             *other == content && at.0 != first && at.1 == since
         };
         match self.acknowledged.iter().find(|known| elsewhere(*known)) {
@@ -135,7 +135,7 @@ impl Ledger {
     }
 
     /// A consumer got it.
-    pub(super) fn see(&mut self, batch: Batch, may_lose: bool) -> Finding {
+    pub(super) fn see(&mut self, batch: Batch, may_lose: bool) -> CheckResult {
         self.check_sent(&batch)?;
         let (first, epoch) = (batch.first, batch.epoch);
         let mut before = self.seen.range((first, i32::MIN)..=(first, i32::MAX)).map(|(_, before)| before);
@@ -149,7 +149,7 @@ impl Ledger {
 
     /// Whether what stood at an offset under a leader epoch may be gone: a leader was elected later that did not have it. One
     /// that never heard of that epoch may have had something else there.
-    fn may_be_gone(&self, first: i64, since: Since, epoch: i32) -> bool {
+    fn may_be_gone(&self, first: i64, since: UncleanEpoch, epoch: i32) -> bool {
         self.losses.range(since + 1..).any(|(_, (last, end))| first >= *end || epoch > *last)
     }
 
@@ -159,7 +159,7 @@ impl Ledger {
     }
 
     /// Checks that a replica's log start offset reflects every acknowledged DeleteRecords and nothing else.
-    pub(super) fn check_log_start(&self, start: i64) -> Finding {
+    pub(super) fn check_log_start(&self, start: i64) -> CheckResult {
         let allowed = self.gone..=self.deleted;
         if allowed.contains(&start) {
             Ok(())
@@ -168,13 +168,13 @@ impl Ledger {
         }
     }
 
-    fn check_sent(&self, batch: &Batch) -> Finding {
+    fn check_sent(&self, batch: &Batch) -> CheckResult {
         let known = self.sent.contains_key(&batch.content);
         if known { Ok(()) } else { Err(format!("{batch:?} was never sent")) }
     }
 
     /// Whether a log that begins at `start` may be the one that clients were told of.
-    pub(super) fn check(&self, start: i64, log: &[Batch]) -> Finding {
+    pub(super) fn check(&self, start: i64, log: &[Batch]) -> CheckResult {
         self.check_log_start(start)?;
         let (mut next, mut epoch, mut places) = (start, -1, BTreeMap::new());
         let mut newest: BTreeMap<usize, u64> = BTreeMap::new();
@@ -195,7 +195,7 @@ impl Ledger {
             }
         }
         // A batch that contains the log start offset was read before the deletion, so `seen` covers it.
-        for (&(first, since), (content, epoch)) in self.acknowledged.range((start, Since::MIN)..) {
+        for (&(first, since), (content, epoch)) in self.acknowledged.range((start, UncleanEpoch::MIN)..) {
             if self.may_be_gone(first, since, *epoch) {
                 continue;
             }

@@ -13,7 +13,7 @@ use wire::{ErrorCode, Message, Reader, find_coordinator};
 use super::brokers::Brokers;
 use super::transactor::coordinator;
 use crate::random::Random;
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 pub(super) const MEMBERS: usize = 2;
 
@@ -67,7 +67,7 @@ impl GroupMembers {
         }
     }
 
-    fn apply(&self, number: usize, body: &[u8]) -> Finding {
+    fn apply(&self, number: usize, body: &[u8]) -> CheckResult {
         let response = Response::decode(VERSION, &mut Reader::new(body)).map_err(|e| e.to_string())?;
         let mut member = self.0[number].borrow_mut();
         match response.error_code {

@@ -37,15 +37,15 @@ mod consumer;
 pub mod features;
 mod fetch;
 mod history;
+mod invariants;
 mod keyed_writer;
 mod ledger;
-mod look;
 mod machines;
 mod members;
-mod mover;
 pub mod plan;
 mod producer;
 mod read_back;
+mod reassigner;
 mod run;
 mod transactor;
 mod workload;
@@ -54,10 +54,10 @@ pub use run::REST;
 
 use engine::base::Site;
 
-use super::keep::Keep;
-use super::{Outcome, Planned};
+use super::keep::ActSelection;
+use super::{Outcome, SimulationPlan};
 
-impl Planned for plan::Plan {
+impl SimulationPlan for plan::Plan {
     fn world_seed(&self) -> u64 {
         self.seed
     }
@@ -76,7 +76,7 @@ impl Planned for plan::Plan {
         Some((Site::HighProducerEpoch, self.has(features::Feature::Overflow)))
     }
 
-    fn carry_out(&self, keep: Option<&Keep>, printed: bool) -> Outcome {
+    fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {
         run::run(self, keep, printed)
     }
 }

@@ -131,7 +131,7 @@ pub enum Tampering {
 
 /// How a disk is exchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Exchange {
+pub enum DiskReplacement {
     /// While the other brokers go on.
     Alone,
     /// While all of them are without power, so that nobody has taken the broker out of the in-sync replicas.
@@ -140,7 +140,7 @@ pub enum Exchange {
 
 /// How a replica is gone that alone is in sync.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ruin {
+pub enum LastReplicaLoss {
     /// With its broker.
     Dead,
     /// No other broker hears it, and it goes on to serve its clients.
@@ -174,9 +174,9 @@ pub struct Plan {
     /// Another broker joins before this act, and gets replicas of the last topic.
     pub(super) joins_at: Option<usize>,
     /// In the end its disk is exchanged for an empty one.
-    pub(super) exchange: Option<Exchange>,
+    pub(super) exchange: Option<DiskReplacement>,
     /// There is one more partition, which whoever is left may lead, and in the end its only replica in sync is gone.
-    pub(super) ruin: Option<Ruin>,
+    pub(super) ruin: Option<LastReplicaLoss>,
     /// The longest time that a transaction stays open after its last write, ms.
     pub(super) linger_ms_max: u64,
     /// In order.
@@ -230,9 +230,10 @@ impl Plan {
             founders: if random.coin() { 1 } else { (first - 1) / 2 * 2 + 1 },
             absent: (has_quorum && random.coin()).then(|| random.index(brokers)),
             joins_at: None,
-            exchange: [None, Some(Exchange::Alone), Some(Exchange::InTheDark)][random.index(3)]
+            exchange: [None, Some(DiskReplacement::Alone), Some(DiskReplacement::InTheDark)][random.index(3)]
                 .filter(|_| joins),
-            ruin: has(Feature::UncleanElection).then(|| [Ruin::Dead, Ruin::Unheard][random.index(2)]),
+            ruin: has(Feature::UncleanElection)
+                .then(|| [LastReplicaLoss::Dead, LastReplicaLoss::Unheard][random.index(2)]),
             linger_ms_max: [1, 800][random.index(2)],
             ops: Vec::new(),
             features,

@@ -10,8 +10,8 @@ use engine::record::{BatchBuilder, BatchHeader, Codec};
 use wire::{ErrorCode, List, Message, Reader, Records, init_producer_id, produce};
 
 use super::brokers::Brokers;
+use super::invariants::check_shown;
 use super::ledger::Partition;
-use super::look::check_shown;
 use crate::node::Connection;
 use crate::random::Random;
 
@@ -57,7 +57,7 @@ pub(super) struct Producer {
 }
 
 /// What a request came to.
-enum Told {
+enum SendResult {
     /// It stands there.
     At(i64),
     /// It stands somewhere.
@@ -197,9 +197,9 @@ impl Producer {
             let answer = connection.receive(produce::Request::KEY, VERSION, correlation);
             let Some(Ok(body)) = brokers.limited(answer).await else { break };
             let told = self.told(brokers, &body, batch, is_refused)?;
-            done.push(!matches!(told, Told::Again));
+            done.push(!matches!(told, SendResult::Again));
             match told {
-                Told::At(first) => {
+                SendResult::At(first) => {
                     brokers.story.borrow_mut().acknowledged += 1;
                     // What only its leader had may go with it.
                     if self.acks == -1 {
@@ -212,10 +212,10 @@ impl Producer {
                         check_shown(brokers, &self.partition)?;
                     }
                 }
-                Told::There => self.partition.ledger.borrow_mut().keep(batch),
-                Told::Again => is_refused = true,
-                Told::Never => {}
-                Told::Lost => self.begins_anew.set(true),
+                SendResult::There => self.partition.ledger.borrow_mut().keep(batch),
+                SendResult::Again => is_refused = true,
+                SendResult::Never => {}
+                SendResult::Lost => self.begins_anew.set(true),
             }
         }
         connection.close();
@@ -237,7 +237,13 @@ impl Producer {
         sequence.wrapping_sub(self.first_sequence) & i32::MAX
     }
 
-    fn told(&self, brokers: &Brokers, body: &[u8], batch: &[u8], is_refused: bool) -> Result<Told, String> {
+    fn told(
+        &self,
+        brokers: &Brokers,
+        body: &[u8],
+        batch: &[u8],
+        is_refused: bool,
+    ) -> Result<SendResult, String> {
         let response =
             produce::Response::decode(VERSION, &mut Reader::new(body)).map_err(|e| e.to_string())?;
         let topic = response.responses.iter().next().ok_or("an answer without its topic")?;
@@ -248,25 +254,25 @@ impl Producer {
         }
         let is_old = || self.taken.borrow().range(sequence.saturating_add(1)..).count() >= IN_FLIGHT_MAX;
         match told.error_code {
-            ErrorCode::None => Ok(Told::At(told.base_offset)),
-            ErrorCode::DuplicateSequenceNumber if self.is_idempotent => Ok(Told::There),
-            error if error.is_retriable() => Ok(Told::Again),
-            ErrorCode::OutOfOrderSequenceNumber if brokers.has_lost(&self.partition) => Ok(Told::Lost),
+            ErrorCode::None => Ok(SendResult::At(told.base_offset)),
+            ErrorCode::DuplicateSequenceNumber if self.is_idempotent => Ok(SendResult::There),
+            error if error.is_retriable() => Ok(SendResult::Again),
+            ErrorCode::OutOfOrderSequenceNumber if brokers.has_lost(&self.partition) => Ok(SendResult::Lost),
             // One before it was refused, or is missing.
-            ErrorCode::OutOfOrderSequenceNumber if is_refused => Ok(Told::Again),
+            ErrorCode::OutOfOrderSequenceNumber if is_refused => Ok(SendResult::Again),
             // It was there, the answer was lost, and five came behind it: a leader that does not know all of the epoch knows no more of it.
             ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().is_acknowledged(batch) => {
-                Ok(Told::Never)
+                Ok(SendResult::Never)
             }
             // The same where no answer ever came: those behind it say that it is there. A cut of five of its batches is enough to forget.
             ErrorCode::OutOfOrderSequenceNumber
                 if is_old() && self.partition.ledger.borrow().deleted == 0 =>
             {
-                Ok(Told::There)
+                Ok(SendResult::There)
             }
             // A replica that came when its records were deleted knows nothing of a producer, and takes whichever batch is first.
             ErrorCode::OutOfOrderSequenceNumber if self.partition.ledger.borrow().deleted > 0 => {
-                Ok(Told::Never)
+                Ok(SendResult::Never)
             }
             error => Err(format!("producer {} is refused: {error:?}", self.number)),
         }

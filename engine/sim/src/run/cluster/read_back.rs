@@ -8,7 +8,7 @@ use super::brokers::{Brokers, id};
 use super::fetch::{FetchPosition, FetchedRange, IsolationLevel, fetch};
 use super::ledger::{Partition, batches};
 use crate::random::Random;
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 /// A replica must be readable within this time. The read may be what detects corruption and starts the repair.
 const READABLE_WITHIN: Duration = Duration::from_secs(30);
@@ -87,7 +87,7 @@ async fn read_to(
 }
 
 /// Checks each log against the partition's ledger.
-pub(super) fn check_ledger(partition: &Partition, logs: &[ReplicaLog]) -> Finding {
+pub(super) fn check_ledger(partition: &Partition, logs: &[ReplicaLog]) -> CheckResult {
     let ledger = partition.ledger.borrow();
     logs.iter().try_for_each(|log| {
         ledger.check(log.log_start, &batches(&log.range.bytes)).map_err(|error| log.failure(&error))
@@ -95,7 +95,7 @@ pub(super) fn check_ledger(partition: &Partition, logs: &[ReplicaLog]) -> Findin
 }
 
 /// Checks that the replicas of an uncompacted partition serve the same batches.
-pub(super) fn check_identical(logs: &[ReplicaLog]) -> Finding {
+pub(super) fn check_identical(logs: &[ReplicaLog]) -> CheckResult {
     let start = logs.iter().map(|log| log.log_start).max().unwrap_or(0);
     let common = |log: &ReplicaLog| {
         batches(&log.range.bytes).into_iter().filter(|batch| batch.next > start).collect::<Vec<_>>()

@@ -9,16 +9,16 @@ use engine::metadata::{Image, PartitionState};
 use super::admin::{LOSSY, create_first, create_internal, create_late, set_flush_messages};
 use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
+use super::invariants::{check_rest, check_shown, note_losses};
 use super::ledger::Partition;
-use super::look::{check_rest, check_shown, note_losses};
 use super::machines::Machines;
-use super::mover::{diverge, reassign, rotate_leader};
-use super::plan::{Act, Exchange, Plan, Ruin, Shutdown, Tampering};
+use super::plan::{Act, DiskReplacement, LastReplicaLoss, Plan, Shutdown, Tampering};
+use super::reassigner::{diverge, reassign, rotate_leader};
 use super::workload::Workload;
 use crate::random::Random;
 use crate::run::Outcome;
-use crate::run::keep::Keep;
-use crate::run::topic::Finding;
+use crate::run::keep::ActSelection;
+use crate::run::topic::CheckResult;
 use crate::universe::Universe;
 
 /// A healed cluster has come to rest within this.
@@ -36,7 +36,7 @@ const OUT_OF_SYNC: Duration = Duration::from_secs(7);
 /// The machine of the clients.
 const CLIENTS: usize = BROKERS;
 
-pub(super) fn run(plan: &Plan, keep: Option<&Keep>, printed: bool) -> Outcome {
+pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let universe = Universe::new(plan.seed ^ 0xc1, BROKERS + 1);
     universe.pass(plan.uptime);
     let count = plan.first + usize::from(plan.joins_at.is_some());
@@ -72,7 +72,7 @@ struct Run<'a> {
 
 impl Run<'_> {
     /// Forms the cluster, creates the topics and starts the clients.
-    fn bootstrap(&mut self) -> Finding {
+    fn bootstrap(&mut self) -> CheckResult {
         let plan = self.plan;
         (0..plan.first).for_each(|broker| self.machines.start_after(broker, 0));
         self.until("the cluster did not form", |run| run.check_serving(0..plan.first))?;
@@ -102,7 +102,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn inject(&mut self, keep: Option<&Keep>) -> Finding {
+    fn inject(&mut self, keep: Option<&ActSelection>) -> CheckResult {
         let plan = self.plan;
         self.universe.net().faults(|faults| *faults = plan.faults.clone());
         for (number, op) in plan.ops.iter().enumerate() {
@@ -119,7 +119,7 @@ impl Run<'_> {
     }
 
     /// Ends the faults, runs the closing scenarios and reads everything back.
-    fn finish(&mut self) -> Finding {
+    fn finish(&mut self) -> CheckResult {
         let plan = self.plan;
         self.heal();
         self.until("the cluster did not recover", |run| {
@@ -153,14 +153,14 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn verify(&self) -> Finding {
+    fn verify(&self) -> CheckResult {
         self.brokers.trace(|| "reading every replica".to_owned());
         let workload = self.workload.clone();
         self.call(async move |_, random| workload.verify(random).await)
     }
 
     /// One of two replicas misses what the other one has, which is gone then: it leads, and the other comes back.
-    fn ruin(&mut self, how: Ruin) -> Finding {
+    fn ruin(&mut self, how: LastReplicaLoss) -> CheckResult {
         let newest = self.brokers.newest().ok_or("nobody serves")?;
         let state = &newest.topic(LOSSY).ok_or("a topic is gone")?.partitions[0];
         let leader = state.leader.ok_or("nobody leads")?.0 as usize - 1;
@@ -173,11 +173,11 @@ impl Run<'_> {
         self.workload.send_everywhere(LAST_BATCHES);
         self.pass(OUT_OF_SYNC)?;
         match how {
-            Ruin::Dead => {
+            LastReplicaLoss::Dead => {
                 self.machines.stop(leader, Shutdown::PowerLoss);
                 self.machines.heal();
             }
-            Ruin::Unheard => self.machines.isolate(leader),
+            LastReplicaLoss::Unheard => self.machines.isolate(leader),
         }
         self.until("no unclean election took place", |run| {
             let state =
@@ -192,7 +192,7 @@ impl Run<'_> {
     }
 
     /// Once a formerly relaxed partition has acknowledged a durable write, it must survive a power loss on all brokers.
-    fn make_durable_and_cut_power(&mut self) -> Finding {
+    fn make_durable_and_cut_power(&mut self) -> CheckResult {
         let workload = self.workload.clone();
         self.call(async move |brokers, random| {
             for partition in workload.user_partitions().filter(|partition| partition.index == 0) {
@@ -215,16 +215,16 @@ impl Run<'_> {
     }
 
     /// The broker that joined loses its disk, and gets an empty one.
-    fn exchange(&mut self, how: Exchange) {
+    fn exchange(&mut self, how: DiskReplacement) {
         let joiner = self.plan.first;
         self.brokers.trace(|| format!("machine {joiner} gets an empty disk: {how:?}"));
-        let first = if how == Exchange::Alone { joiner } else { 0 };
+        let first = if how == DiskReplacement::Alone { joiner } else { 0 };
         (first..self.brokers.count).for_each(|broker| self.machines.stop(broker, Shutdown::PowerLoss));
         self.machines.replace_disk(joiner);
         self.heal();
     }
 
-    fn act(&mut self, act: Act, plain: bool) -> Finding {
+    fn act(&mut self, act: Act, plain: bool) -> CheckResult {
         let (plan, workload) = (self.plan, self.workload.clone());
         match act {
             Act::Send { producer, batches } => workload.send(producer, batches),
@@ -329,7 +329,7 @@ impl Run<'_> {
     }
 
     /// Runs a client to completion.
-    fn call(&self, client: impl AsyncFnOnce(&Brokers, &mut Random) -> Finding + 'static) -> Finding {
+    fn call(&self, client: impl AsyncFnOnce(&Brokers, &mut Random) -> CheckResult + 'static) -> CheckResult {
         let (brokers, mut random) = (self.brokers.clone(), self.universe.random(Random::split));
         self.universe.run_until(CLIENTS, async move { client(&brokers, &mut random).await })
     }
@@ -339,7 +339,7 @@ impl Run<'_> {
         &self,
         draw: u64,
         choose: fn(&Workload, &mut Random) -> Rc<Partition>,
-        request: impl AsyncFnOnce(&Brokers, &Partition, &mut Random) -> Finding + 'static,
+        request: impl AsyncFnOnce(&Brokers, &Partition, &mut Random) -> CheckResult + 'static,
     ) {
         let (brokers, mut random) = (self.brokers.clone(), Random::new(draw));
         let partition = choose(&self.workload, &mut random);
@@ -365,7 +365,7 @@ impl Run<'_> {
     }
 
     /// Advances time, then checks the invariants that always hold.
-    fn pass(&mut self, time: Duration) -> Finding {
+    fn pass(&mut self, time: Duration) -> CheckResult {
         self.machines.pass(time);
         if let Some(failure) = self.brokers.failure() {
             return Err(failure);
@@ -396,7 +396,7 @@ impl Run<'_> {
     }
 
     /// Polls until `check` passes, for at most [`REST`].
-    fn until(&mut self, failure: &str, check: impl Fn(&Self) -> Finding) -> Finding {
+    fn until(&mut self, failure: &str, check: impl Fn(&Self) -> CheckResult) -> CheckResult {
         let deadline = self.universe.now() + REST;
         while let Err(reason) = check(self) {
             if self.universe.now() >= deadline {
@@ -407,7 +407,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn until_metadata_is_replicated(&mut self) -> Finding {
+    fn until_metadata_is_replicated(&mut self) -> CheckResult {
         self.until("the cluster did not recover", |run| {
             run.check_requests_completed()?;
             run.check_serving(0..run.brokers.count)?;
@@ -420,7 +420,7 @@ impl Run<'_> {
     }
 
     /// The liveness check: with all brokers but `absent` running, ISRs fill up and partitions accept writes.
-    fn come_to_rest(&mut self, absent: Option<usize>) -> Finding {
+    fn come_to_rest(&mut self, absent: Option<usize>) -> CheckResult {
         self.workload.send_everywhere(LAST_BATCHES);
         self.pass(POLL_INTERVAL)?;
         self.until("not at rest", |run| {
@@ -432,25 +432,25 @@ impl Run<'_> {
         })
     }
 
-    fn check_serving(&self, mut brokers: impl Iterator<Item = usize>) -> Finding {
+    fn check_serving(&self, mut brokers: impl Iterator<Item = usize>) -> CheckResult {
         let down = brokers.find(|broker| !self.brokers.serves(*broker));
         down.map_or(Ok(()), |broker| Err(format!("broker {} does not serve", id(broker).0)))
     }
 
-    fn check_requests_completed(&self) -> Finding {
+    fn check_requests_completed(&self) -> CheckResult {
         match self.brokers.requests_in_flight.get() {
             0 => Ok(()),
             count => Err(format!("{count} administrative requests are in flight")),
         }
     }
 
-    fn check_created<'p>(&self, mut partitions: impl Iterator<Item = &'p Rc<Partition>>) -> Finding {
+    fn check_created<'p>(&self, mut partitions: impl Iterator<Item = &'p Rc<Partition>>) -> CheckResult {
         let missing = partitions.find(|partition| self.brokers.partition(partition).is_none());
         missing.map_or(Ok(()), |partition| Err(partition.told("the topic was not created")))
     }
 
     /// All founders vote, and at least three brokers if the cluster has that many.
-    fn check_voters(&self) -> Finding {
+    fn check_voters(&self) -> CheckResult {
         let voters = self.plan.founders.max(if self.plan.first >= 3 { 3 } else { 1 });
         let is_complete = self.brokers.newest().is_some_and(|image| match image.voters() {
             Some(set) => !set.is_joint() && set.voters.len() == voters,

@@ -14,7 +14,7 @@ use wire::{
 };
 
 use super::brokers::Brokers;
-use super::history::{Fate, History, Txn};
+use super::history::{History, Txn, TxnOutcome};
 use crate::random::Random;
 
 /// Where they write, and its partitions: one for each of them, whose offset it commits.
@@ -41,7 +41,7 @@ const AGAIN_MS: u64 = 150;
 const TIMEOUT_MS: i32 = 900_000;
 
 /// An answer, or nothing where nobody gave any for long.
-type Answered<T> = Result<Option<T>, String>;
+type ResponseOrTimeout<T> = Result<Option<T>, String>;
 
 pub(super) struct Transactor {
     number: usize,
@@ -134,7 +134,7 @@ impl Transactor {
         }
     }
 
-    async fn begin(&self, brokers: &Brokers, random: &mut Random) -> Answered<Producer> {
+    async fn begin(&self, brokers: &Brokers, random: &mut Random) -> ResponseOrTimeout<Producer> {
         let request = init_producer_id::Request {
             transactional_id: Some(&self.id),
             transaction_timeout_ms: TIMEOUT_MS,
@@ -155,7 +155,7 @@ impl Transactor {
         txn: Txn,
         mut producer: Producer,
         random: &mut Random,
-    ) -> Answered<Producer> {
+    ) -> ResponseOrTimeout<Producer> {
         let mut added = BTreeSet::new();
         let mut is_whole = true;
         for _ in 0..random.within(1..BATCHES_MAX) {
@@ -176,17 +176,17 @@ impl Transactor {
         brokers.world.sleep(Duration::from_millis(random.within(0..self.linger_ms_max))).await;
         // Who has not heard that a partition is part of it has nothing to end.
         if random.index(FORGETS) == 0 || !self.is_new() && !is_whole {
-            self.history.end(txn, Fate::Aborted);
+            self.history.end(txn, TxnOutcome::Aborted);
             return Ok(None);
         }
         let committed = is_whole && random.index(ABORTS) > 0;
-        self.history.end(txn, if committed { Fate::Unsure } else { Fate::Aborted });
+        self.history.end(txn, if committed { TxnOutcome::Unsure } else { TxnOutcome::Aborted });
         let ended = self.end(brokers, &producer, committed, random).await?;
         if ended.is_some() {
             brokers.transaction_ended.notify();
         }
         if committed && ended.is_some() {
-            self.history.end(txn, Fate::Committed);
+            self.history.end(txn, TxnOutcome::Committed);
             brokers.story.borrow_mut().transactions += 1;
         }
         // A batch that nobody answered for may still come, and nobody knows its place.
@@ -202,7 +202,7 @@ impl Transactor {
         producer: &Producer,
         partition: i32,
         random: &mut Random,
-    ) -> Answered<()> {
+    ) -> ResponseOrTimeout<()> {
         let topic = add_partitions_to_txn::Topic { name: TOPIC, partitions: vec![partition] };
         let request = add_partitions_to_txn::Request {
             v3_and_below_transactional_id: &self.id,
@@ -242,7 +242,7 @@ impl Transactor {
         partition: i32,
         batch: &[u8],
         random: &mut Random,
-    ) -> Answered<()> {
+    ) -> ResponseOrTimeout<()> {
         let version = if self.is_new() { 12 } else { 11 };
         let partitions = [produce::PartitionData { index: partition, records: Records::copied(batch) }];
         let topics =
@@ -281,7 +281,7 @@ impl Transactor {
         producer: &Producer,
         offset: i64,
         random: &mut Random,
-    ) -> Answered<()> {
+    ) -> ResponseOrTimeout<()> {
         if !self.is_new() {
             let request = add_offsets_to_txn::Request {
                 transactional_id: &self.id,
@@ -326,7 +326,7 @@ impl Transactor {
         producer: &Producer,
         committed: bool,
         random: &mut Random,
-    ) -> Answered<(i64, i16)> {
+    ) -> ResponseOrTimeout<(i64, i16)> {
         let version = if self.is_new() { 5 } else { 4 };
         let request = end_txn::Request {
             transactional_id: &self.id,
@@ -347,7 +347,7 @@ impl Transactor {
         request: (i16, &M),
         told: impl Fn(&[u8]) -> Option<(ErrorCode, T)>,
         random: &mut Random,
-    ) -> Answered<T> {
+    ) -> ResponseOrTimeout<T> {
         let place = (find_coordinator::KEY_TRANSACTION, self.id.as_str());
         self.coordinated_at(brokers, place, request, told, random).await
     }
@@ -361,7 +361,7 @@ impl Transactor {
         request: (i16, &M),
         told: impl Fn(&[u8]) -> Option<(ErrorCode, T)>,
         random: &mut Random,
-    ) -> Answered<T> {
+    ) -> ResponseOrTimeout<T> {
         for _ in 0..TRIES {
             let at = coordinator(brokers, place, random).await;
             match self.ask_one(brokers, at, request, &told, random).await {

@@ -10,15 +10,15 @@ use super::brokers::Brokers;
 use super::committer::Committer;
 use super::consumer::consume;
 use super::features::Feature;
+use super::invariants::is_writable;
 use super::ledger::Partition;
-use super::look::is_writable;
 use super::members::{GroupMembers, MEMBERS};
 use super::plan::{INTERNAL_PARTITIONS, PRODUCERS, Plan};
 use super::producer::Producer;
 use super::read_back::{check_identical, check_ledger, read_replicas};
 use super::transactor::TOPIC;
 use crate::random::Random;
-use crate::run::topic::Finding;
+use crate::run::topic::CheckResult;
 
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
@@ -160,7 +160,7 @@ impl Workload {
     }
 
     /// Deletes some of the records that a consumer has read.
-    pub(super) async fn delete_records(&self, partition: &Partition, random: &mut Random) -> Finding {
+    pub(super) async fn delete_records(&self, partition: &Partition, random: &mut Random) -> CheckResult {
         let limit = match &self.auditor {
             Some(auditor) if partition.topic == TOPIC => auditor.deletable(partition.index as usize),
             _ => partition.ledger.borrow().consumed_end(),
@@ -169,7 +169,7 @@ impl Workload {
     }
 
     /// Checks that every plain partition with enough in-sync replicas has acknowledged its probe.
-    pub(super) fn check_probes(&self) -> Finding {
+    pub(super) fn check_probes(&self) -> CheckResult {
         let mut due = self
             .plain
             .iter()
@@ -179,14 +179,14 @@ impl Workload {
     }
 
     /// Checks that all clients have finished their work.
-    pub(super) fn check_finished(&self) -> Finding {
+    pub(super) fn check_finished(&self) -> CheckResult {
         let behind = self.producers.iter().chain(&self.probes).find_map(|producer| producer.is_behind());
         let behind = behind.or_else(|| self.auditor.as_ref()?.is_behind());
         behind.or_else(|| self.groups.as_ref()?.1.is_behind(&self.brokers)).map_or(Ok(()), Err)
     }
 
     /// Compares every replica and the committed offsets with the responses that clients received.
-    pub(super) async fn verify(&self, random: &mut Random) -> Finding {
+    pub(super) async fn verify(&self, random: &mut Random) -> CheckResult {
         let brokers = &*self.brokers;
         for partition in &self.plain {
             let logs = read_replicas(brokers, partition, random).await;

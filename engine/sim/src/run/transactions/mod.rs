@@ -20,10 +20,10 @@
 //! faults stop, all records before any permanent corruption must be readable.
 
 pub(in crate::run) mod consumer;
+pub mod disk_faults;
 mod model;
 mod partitions;
 pub mod plan;
 mod run;
-pub mod trouble;
 
 pub use plan::Plan;

@@ -9,7 +9,7 @@ use super::consumer::Seen;
 
 /// What a batch is to its producer's transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum What {
+pub(super) enum BatchRole {
     /// It is in none.
     Alone,
     /// It is in one.
@@ -20,14 +20,14 @@ pub(super) enum What {
 
 /// A batch that the engine took and gave a place.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Given {
+pub(super) struct AcceptedBatch {
     pub(super) end: i64,
     pub(super) crc: u32,
     pub(super) producer: i64,
     /// The producer's epoch from then on.
     pub(super) epoch: i16,
     pub(super) next_sequence: i32,
-    pub(super) what: What,
+    pub(super) what: BatchRole,
     /// Its acknowledgement left, or a consumer saw it: it may never go away again.
     pub(super) promised: bool,
 }
@@ -43,7 +43,7 @@ pub(super) struct Client {
 
 /// What became of a transaction, or of a batch that is in none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fate {
+enum TxnOutcome {
     Open,
     /// By a marker at this offset.
     Ended(i64, bool),
@@ -53,7 +53,7 @@ enum Fate {
 /// One partition's truth, over all lives of the machine.
 #[derive(Debug, Default)]
 pub(super) struct Model {
-    given: BTreeMap<i64, Given>,
+    given: BTreeMap<i64, AcceptedBatch>,
     /// The highest last stable offset that was told.
     stable: i64,
     /// Where the log is being cut: it may end there or where it did.
@@ -61,7 +61,7 @@ pub(super) struct Model {
 }
 
 impl Model {
-    pub(super) fn give(&mut self, base: i64, given: Given) -> Result<(), String> {
+    pub(super) fn give(&mut self, base: i64, given: AcceptedBatch) -> Result<(), String> {
         if base != self.end() {
             return Err(format!("a batch got offset {base}, the log ends at {}", self.end()));
         }
@@ -89,9 +89,9 @@ impl Model {
         for (base, given) in self.given.iter().filter(|(_, given)| given.producer == producer) {
             (client.epoch, client.next_sequence) = (given.epoch, given.next_sequence);
             match given.what {
-                What::Alone => {}
-                What::Data => client.open = client.open.or(Some(*base)),
-                What::End(_) => client.open = None,
+                BatchRole::Alone => {}
+                BatchRole::Data => client.open = client.open.or(Some(*base)),
+                BatchRole::End(_) => client.open = None,
             }
         }
         client
@@ -120,19 +120,19 @@ impl Model {
     }
 
     /// What became of each batch, by its first offset.
-    fn fates(&self) -> BTreeMap<i64, Fate> {
-        let mut fates: BTreeMap<i64, Fate> = BTreeMap::new();
+    fn fates(&self) -> BTreeMap<i64, TxnOutcome> {
+        let mut fates: BTreeMap<i64, TxnOutcome> = BTreeMap::new();
         let mut open: BTreeMap<i64, Vec<i64>> = BTreeMap::new();
         for (base, given) in &self.given {
             match given.what {
-                What::Alone => drop(fates.insert(*base, Fate::Alone)),
-                What::Data => {
-                    fates.insert(*base, Fate::Open);
+                BatchRole::Alone => drop(fates.insert(*base, TxnOutcome::Alone)),
+                BatchRole::Data => {
+                    fates.insert(*base, TxnOutcome::Open);
                     open.entry(given.producer).or_default().push(*base);
                 }
-                What::End(end) => {
+                BatchRole::End(end) => {
                     for batch in open.remove(&given.producer).unwrap_or_default() {
-                        fates.insert(batch, Fate::Ended(*base, end.committed));
+                        fates.insert(batch, TxnOutcome::Ended(*base, end.committed));
                     }
                 }
             }
@@ -143,10 +143,10 @@ impl Model {
     /// Holds what the partition says of its ends against what it was given.
     pub(super) fn judge(&mut self, bounds: &LogBounds) -> Result<(), String> {
         let (start, high_watermark) = (bounds.log_start.0, bounds.high_watermark.0);
-        let undecided = |fate: &Fate| match fate {
-            Fate::Open => true,
-            Fate::Ended(marker, _) => *marker >= high_watermark,
-            Fate::Alone => false,
+        let undecided = |fate: &TxnOutcome| match fate {
+            TxnOutcome::Open => true,
+            TxnOutcome::Ended(marker, _) => *marker >= high_watermark,
+            TxnOutcome::Alone => false,
         };
         let first = self.fates().into_iter().find(|(_, fate)| undecided(fate)).map(|(base, _)| base);
         let stable = first.map_or(high_watermark, |first| first.min(high_watermark)).max(start);
@@ -174,7 +174,8 @@ impl Model {
             ));
         }
         let fates = self.fates();
-        let counts = |base: &i64| matches!(fates.get(base), Some(Fate::Alone | Fate::Ended(_, true)));
+        let counts =
+            |base: &i64| matches!(fates.get(base), Some(TxnOutcome::Alone | TxnOutcome::Ended(_, true)));
         let within = self.given.iter().filter(|(base, given)| given.end > from && **base < next);
         let wanted: Vec<Seen> =
             within.filter(|(base, _)| counts(base)).map(|(base, given)| (*base, given.crc)).collect();

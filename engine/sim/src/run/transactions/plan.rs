@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use super::disk_faults::DiskFaultEvent;
 use super::partitions::{COMPACTED, PARTITIONS};
-use super::trouble::Trouble;
-use crate::faults::Side;
+use crate::faults::StepSide;
 use crate::random::Random;
-use crate::run::keep::Keep;
-use crate::run::plan::End;
-use crate::run::{Op, Outcome, Planned};
+use crate::run::keep::ActSelection;
+use crate::run::plan::StopKind;
+use crate::run::{Op, Outcome, SimulationPlan};
 
 /// Transactional producers of each partition.
 pub(super) const PRODUCERS: usize = 4;
@@ -28,9 +28,9 @@ pub enum Act {
     /// Nothing happens for a while.
     Wait { ms: u64 },
     /// The disk changes.
-    Trouble(Trouble),
+    Trouble(DiskFaultEvent),
     /// The machine stops, at once or at a step that changes its disk, and starts again with its partitions on other cores.
-    Crash { end: End, stop: Option<(u64, Side)>, spread: u64 },
+    Crash { end: StopKind, stop: Option<(u64, StepSide)>, spread: u64 },
 }
 
 /// Everything that a seed decides before anything runs.
@@ -53,8 +53,8 @@ impl Plan {
                 let after = Duration::from_micros(random.within(0..4_000));
                 ops.push(Op { after, act: Act::draw(&mut random) });
             }
-            let end = [End::Power, End::Power, End::Kill, End::Close][random.index(4)];
-            let side = if random.coin() { Side::Before } else { Side::After };
+            let end = [StopKind::Power, StopKind::Power, StopKind::Kill, StopKind::Close][random.index(4)];
+            let side = if random.coin() { StepSide::Before } else { StepSide::After };
             let stop = random.coin().then(|| (random.within(1..24), side));
             let after = Duration::from_micros(random.within(0..4_000));
             ops.push(Op { after, act: Act::Crash { end, stop, spread: random.bits() } });
@@ -71,7 +71,7 @@ impl Plan {
         let mut ops = Vec::new();
         for op in calm {
             if random.within(0..every) == 0 {
-                ops.push(Op { after: Duration::ZERO, act: Act::Trouble(Trouble::draw(&mut random)) });
+                ops.push(Op { after: Duration::ZERO, act: Act::Trouble(DiskFaultEvent::draw(&mut random)) });
             }
             ops.push(op);
         }
@@ -105,7 +105,7 @@ impl Act {
     }
 }
 
-impl Planned for Plan {
+impl SimulationPlan for Plan {
     fn world_seed(&self) -> u64 {
         self.world_seed
     }
@@ -118,7 +118,7 @@ impl Planned for Plan {
         self.ops.get(act).is_some_and(|op| matches!(op.act, Act::Crash { .. }))
     }
 
-    fn carry_out(&self, keep: Option<&Keep>, printed: bool) -> Outcome {
+    fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {
         super::run::run(self, keep, printed)
     }
 }

@@ -11,17 +11,17 @@ use engine::record::{BatchBuilder, BatchHeader, Codec, EndMarker};
 use engine::shard::{AppendError, Appended, FetchError, Marker, Shard, ShardSettings, TruncateError};
 
 use super::consumer;
-use super::model::{Given, Model, What};
+use super::disk_faults::{DiskFaultEvent, is_lasting};
+use super::model::{AcceptedBatch, BatchRole, Model};
 use super::partitions::{PARTITIONS, key_of, settings};
 use super::plan::{Act, PRODUCERS, Plan};
-use super::trouble::{Trouble, is_lasting};
 use crate::disk::SimDisk;
-use crate::faults::CutAt;
+use crate::faults::CrashPoint;
 use crate::joined;
 use crate::random::Random;
 use crate::run::Outcome;
-use crate::run::keep::Keep;
-use crate::run::plan::End;
+use crate::run::keep::ActSelection;
+use crate::run::plan::StopKind;
 use crate::run::story::Story;
 use crate::start::recover_each;
 use crate::world::World;
@@ -61,7 +61,7 @@ struct Run {
     is_troubled: bool,
 }
 
-pub(super) fn run(plan: &Plan, keep: Option<&Keep>, printed: bool) -> Outcome {
+pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let mut run = Run::new(plan);
     if printed {
         run.world.print_trace();
@@ -95,7 +95,7 @@ impl Run {
         }
     }
 
-    fn all(&mut self, plan: &Plan, keep: Option<&Keep>) -> Result<(), String> {
+    fn all(&mut self, plan: &Plan, keep: Option<&ActSelection>) -> Result<(), String> {
         self.start(plan.world_seed)?;
         for (number, op) in plan.ops.iter().enumerate() {
             if keep.is_some_and(|keep| keep.acts.binary_search(&number).is_err()) {
@@ -107,7 +107,7 @@ impl Run {
         }
         self.world.kill();
         self.story.crashes += 1;
-        Trouble::Heal.happen(&self.world);
+        DiskFaultEvent::Heal.happen(&self.world);
         self.start(1)?;
         if std::mem::take(&mut self.is_troubled) {
             self.world.pass(ASKED_AGAIN);
@@ -145,7 +145,7 @@ impl Run {
             Act::Crash { end, stop, spread } => {
                 if let Some((steps, side)) = stop {
                     let step = self.world.persist_steps() + steps;
-                    self.world.cut_at(Some(CutAt { step, side }));
+                    self.world.cut_at(Some(CrashPoint { step, side }));
                 }
                 self.stop(end, stop.is_some())?;
                 self.start(spread)
@@ -172,7 +172,7 @@ impl Run {
     }
 
     /// Notes a batch, and its acknowledgement once that comes.
-    fn give(&mut self, partition: usize, appended: Appended, given: Given) -> Result<(), String> {
+    fn give(&mut self, partition: usize, appended: Appended, given: AcceptedBatch) -> Result<(), String> {
         let (shard, key) = self.shard(partition);
         let base = appended.base_offset.0;
         self.world.note(&[1, base as u64], || format!("{key} takes {:?} at {base}", given.what));
@@ -218,13 +218,13 @@ impl Run {
             None => shard.append(now, key, &batch),
         };
         let Some(appended) = self.append(append, partition)? else { return Ok(()) };
-        let given = Given {
+        let given = AcceptedBatch {
             end: appended.end.0,
             crc: header.crc(),
             producer,
             epoch: client.epoch,
             next_sequence: client.next_sequence + records,
-            what: if alone { What::Alone } else { What::Data },
+            what: if alone { BatchRole::Alone } else { BatchRole::Data },
             promised: false,
         };
         self.give(partition, appended, given)
@@ -245,13 +245,13 @@ impl Run {
         let append = |shard: &Shard<SimDisk>| shard.appender().end_transaction(now, key, marker);
         let Some(appended) = self.append(append, partition)? else { return Ok(()) };
         self.story.transactions += u64::from(client.open.is_some());
-        let given = Given {
+        let given = AcceptedBatch {
             end: appended.end.0,
             crc: 0,
             producer,
             epoch,
             next_sequence: if raises { 0 } else { client.next_sequence },
-            what: What::End(EndMarker { committed, coordinator_epoch: COORDINATOR_EPOCH }),
+            what: BatchRole::End(EndMarker { committed, coordinator_epoch: COORDINATOR_EPOCH }),
             promised: false,
         };
         self.give(partition, appended, given)
@@ -327,7 +327,7 @@ impl Run {
             Some(Err(TruncateError::Quarantined(_))) if self.is_troubled => model.borrow_mut().cutting = None,
             // Only a start tells what became of it.
             Some(Err(TruncateError::Offline | TruncateError::Disk(_))) if self.is_troubled => {
-                self.stop(End::Kill, false)?;
+                self.stop(StopKind::Kill, false)?;
                 self.start(at_ppm)?;
             }
             Some(Err(error)) => return Err(format!("a cut at {to} failed: {error}")),
@@ -335,8 +335,8 @@ impl Run {
         Ok(())
     }
 
-    fn stop(&mut self, end: End, at_step: bool) -> Result<(), String> {
-        if end == End::Close {
+    fn stop(&mut self, end: StopKind, at_step: bool) -> Result<(), String> {
+        if end == StopKind::Close {
             for shard in self.shards.clone() {
                 let now = self.world.now();
                 match self.world.run_until_cut(async move { shard.close(now).await }) {
@@ -352,7 +352,7 @@ impl Run {
         self.story.stops_at_steps += u64::from(self.world.is_cut());
         self.story.crashes += 1;
         self.shards.clear();
-        if end == End::Kill {
+        if end == StopKind::Kill {
             self.world.kill()
         } else {
             self.world.crash()
@@ -377,7 +377,7 @@ impl Run {
             self.story.starts_failed += 1;
             self.world.kill();
             if refused == STARTS_MAX {
-                Trouble::Heal.happen(&self.world);
+                DiskFaultEvent::Heal.happen(&self.world);
             }
         };
         self.world.read_clock(true);

@@ -229,7 +229,7 @@ fn a_broker_whose_journal_is_damaged_gets_back_from_others_what_it_lost_though_i
             Some((name, at / 4096))
         });
         let (name, page) = place.expect("it is in the journal");
-        assert!(world.harm(name, page, Harm::Zeros));
+        assert!(world.harm(name, page, PageCorruption::Zeros));
         cluster.start_some(vec![0, 2]);
         cluster.universe.pass(SETTLED);
         let (leaders, _) = cluster.leaders(0, "orders");

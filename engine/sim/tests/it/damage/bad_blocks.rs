@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::base::Offset;
 use engine::io::BLOCK;
-use engine::log::Cause;
+use engine::log::CorruptionCause;
 use engine::shard::{FetchError, Shard};
 use sim::{SimDisk, World};
 
@@ -62,7 +62,9 @@ fn one_bad_block_costs_the_batches_that_touch_it_and_a_few_reads() {
             let shard = open(&inner).await;
             let before = faults(&inner);
             let found = pass_to(&shard, LOG, MIB).await;
-            let [(fenced, next, Cause::Unreadable)] = found.fenced[..] else { panic!("{block}: {found:?}") };
+            let [(fenced, next, CorruptionCause::Unreadable)] = found.fenced[..] else {
+                panic!("{block}: {found:?}")
+            };
             assert_eq!(fenced, first, "block {block}: nothing before it");
             // A batch that only begins in the block hides where the next one does: the index says the one
             // after that.

@@ -2,7 +2,7 @@
 
 use engine::base::Offset;
 use engine::config::{Cleanup, TopicSettings};
-use engine::log::Cause;
+use engine::log::CorruptionCause;
 use engine::shard::FetchError;
 use sim::World;
 
@@ -38,7 +38,10 @@ fn batches_from_a_later_segment_are_detected_as_corruption() {
         let Err(FetchError::Quarantined(range)) = result else {
             panic!("corruption was not detected: {result:?}")
         };
-        assert_eq!((range.first, range.end, range.cause), (Offset(0), Offset(bases[1]), Cause::Misplaced));
+        assert_eq!(
+            (range.first, range.end, range.cause),
+            (Offset(0), Offset(bases[1]), CorruptionCause::Misplaced)
+        );
         assert_eq!(read(bases[1]).await, Ok(Offset(bases[2])), "the second segment stays readable");
     });
 }

@@ -1,7 +1,7 @@
 //! Damage that claims too much, and damage that is judged while the log grows.
 
 use engine::base::Offset;
-use engine::log::Cause;
+use engine::log::CorruptionCause;
 use engine::record::BatchHeader;
 use engine::shard::FetchError;
 use sim::World;
@@ -140,7 +140,11 @@ fn what_is_appended_while_damage_is_judged_is_not_fenced() {
                 shard.tick(grows.now());
             }
             let range = fenced.join().await;
-            assert_eq!((range.first, range.cause), (Offset(OLD - 20), Cause::NotABatch), "seed {seed}");
+            assert_eq!(
+                (range.first, range.cause),
+                (Offset(OLD - 20), CorruptionCause::NotABatch),
+                "seed {seed}"
+            );
             assert!(range.end <= Offset(OLD), "seed {seed}: {range:?}");
             shard.close(grows.now()).await.expect("closed");
             let found = pass_to(&shard, OLD + NEW, MIB).await;

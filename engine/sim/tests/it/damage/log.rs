@@ -3,7 +3,7 @@
 use engine::base::{Offset, PartitionKey};
 use engine::config::TopicSettings;
 use engine::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
-use engine::log::Cause;
+use engine::log::CorruptionCause;
 use engine::record::{BatchBuilder, BatchHeader, Codec, crc_matches};
 use engine::shard::{FetchError, Shard, ShardSettings};
 use sim::joined;
@@ -93,7 +93,7 @@ pub(crate) fn closed_sized(seed: u64, segment_bytes: u32, records: i64) -> World
 #[derive(Default, Clone, Debug, PartialEq)]
 pub(crate) struct Pass {
     pub(crate) read: Vec<i64>,
-    pub(crate) fenced: Vec<(i64, i64, Cause)>,
+    pub(crate) fenced: Vec<(i64, i64, CorruptionCause)>,
 }
 
 /// Reads everything. Whatever comes back must be what was stored.

@@ -11,7 +11,7 @@ mod repair;
 
 use engine::base::{LeaderEpoch, Offset, WallMs};
 use engine::io::{Disk, DiskOp};
-use engine::log::{Cause, DamagedRange};
+use engine::log::{CorruptRange, CorruptionCause};
 use engine::record::{BatchBuilder, BatchHeader, Codec};
 use engine::shard::{FetchError, KnownCorruption};
 use log::{
@@ -80,7 +80,7 @@ fn zeroed_misdirected_and_stale_blocks_never_come_back() {
             .expect("a header")
             .stamp(Offset(begins[4].1), LeaderEpoch(9));
     });
-    assert_eq!((stale.fenced.len(), stale.fenced[0].2), (1, Cause::Misplaced), "{stale:?}");
+    assert_eq!((stale.fenced.len(), stale.fenced[0].2), (1, CorruptionCause::Misplaced), "{stale:?}");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_batch_inside_a_record_is_not_taken_for_one_behind_damage() {
 #[test]
 fn a_missing_or_short_file_is_damage_of_its_own_records_only() {
     let short = pass_after(4, |bytes, begins| bytes.truncate(begins[8].0 + 100));
-    let [(first, end, Cause::Missing)] = short.fenced[..] else { panic!("{short:?}") };
+    let [(first, end, CorruptionCause::Missing)] = short.fenced[..] else { panic!("{short:?}") };
     assert_eq!(short.read.len() as i64, RECORDS - (end - first));
 
     let world = closed(4);
@@ -112,7 +112,7 @@ fn a_missing_or_short_file_is_damage_of_its_own_records_only() {
         disk.remove(&file(bases[1], ".log")).await.expect("removed");
         let shard = open(&inner).await;
         let found = pass(&shard, MIB).await;
-        assert_eq!(found.fenced, [(bases[1], bases[2], Cause::Missing)]);
+        assert_eq!(found.fenced, [(bases[1], bases[2], CorruptionCause::Missing)]);
         assert_eq!(shard.stats().corrupt_ranges, 1);
     });
 }
@@ -247,7 +247,7 @@ fn the_list_outlives_a_clean_stop_and_goes_with_its_segment() {
     world.run(|inner| async move {
         let shard = open(&inner).await;
         assert_eq!(shard.known_corruptions(), listed);
-        let [KnownCorruption::Range(_, DamagedRange { end, .. })] = listed[..] else { panic!("{listed:?}") };
+        let [KnownCorruption::Range(_, CorruptRange { end, .. })] = listed[..] else { panic!("{listed:?}") };
         let wants = [engine::shard::DeleteRecords { key: key(), before: Some(Offset(RECORDS - 1)) }];
         shard.retention().delete_records(&wants).await.pop().expect("an answer").expect("deleted");
         shard.retention().apply_retention(inner.now()).await;
@@ -288,7 +288,7 @@ fn what_the_disk_cannot_read_is_an_error_until_it_can() {
         inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Read]));
         let refused = shard.read(key(), Offset(40), MIB, true).await;
         let Err(FetchError::Quarantined(range)) = refused else { panic!("it was read") };
-        assert_eq!(range.cause, Cause::Unreadable);
+        assert_eq!(range.cause, CorruptionCause::Unreadable);
         assert!(shard.bounds(key()).is_ok() && !shard.is_offline());
         inner.faults(|f| f.eio_ppm = 0);
         let later = |ms| engine::base::Now { wall: WallMs(inner.now().wall.0 + ms), ..inner.now() };

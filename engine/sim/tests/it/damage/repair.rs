@@ -2,10 +2,10 @@
 
 use engine::base::Offset;
 use engine::io::{Disk, DiskOp};
-use engine::log::DamagedRange;
+use engine::log::CorruptRange;
 use engine::record::BatchHeader;
 use engine::shard::{FetchError, KnownCorruption, RepairError, Shard};
-use sim::faults::{CutAt, Side};
+use sim::faults::{CrashPoint, StepSide};
 use sim::joined;
 use sim::{SimDisk, World};
 
@@ -20,7 +20,7 @@ fn closed() -> World {
     closed_sized(30, 128 * 1024, LOG)
 }
 
-fn ranges(shard: &Shard<SimDisk>) -> Vec<DamagedRange> {
+fn ranges(shard: &Shard<SimDisk>) -> Vec<CorruptRange> {
     let range = |part| match part {
         KnownCorruption::Range(_, range) => Some(range),
         KnownCorruption::Journal(..) => None,
@@ -43,7 +43,7 @@ impl Copy {
     }
 
     /// The first batches of a range, up to so many bytes or one.
-    fn fetch(&self, range: DamagedRange, max_bytes: usize) -> Vec<u8> {
+    fn fetch(&self, range: CorruptRange, max_bytes: usize) -> Vec<u8> {
         let shard = self.shard.clone();
         self.world.run_until(async move {
             let fetched = shard.read(key(), range.first, max_bytes, true).await.expect("a sound copy");
@@ -140,10 +140,10 @@ fn a_stop_at_any_step_of_a_repair_leaves_what_can_be_repaired() {
     });
     assert!(to - from >= 15, "{from}..{to}");
     for step in from + 1..=to {
-        for side in [Side::Before, Side::After] {
+        for side in [StepSide::Before, StepSide::After] {
             let (world, other) = (closed(), copy.clone());
             let inner = world.clone();
-            world.cut_at(Some(CutAt { step, side }));
+            world.cut_at(Some(CrashPoint { step, side }));
             let stopped = world.run_until_cut(async move {
                 break_it(&inner).await;
                 let shard = open(&inner).await;
@@ -178,14 +178,14 @@ fn nothing_but_what_was_there_is_put_back() {
         let mut rotten = sound.clone();
         let last = rotten.len() - 1;
         rotten[last] ^= 1;
-        let other = copy.fetch(DamagedRange { first: range.first.plus(1), ..range }, MIB);
-        let beyond = copy.fetch(DamagedRange { end: range.end.plus(3), ..range }, MIB);
+        let other = copy.fetch(CorruptRange { first: range.first.plus(1), ..range }, MIB);
+        let beyond = copy.fetch(CorruptRange { end: range.end.plus(3), ..range }, MIB);
         for (name, piece) in
             [("rotten", &rotten[..]), ("other", &other), ("beyond", &beyond), ("cut", &sound[..last])]
         {
             shard.scrubber().repair(key(), piece).await.expect_err(name);
         }
-        let readable = DamagedRange { first: Offset(found.read[0]), end: Offset(found.read[0] + 1), ..range };
+        let readable = CorruptRange { first: Offset(found.read[0]), end: Offset(found.read[0] + 1), ..range };
         let refused = shard.scrubber().repair(key(), &copy.fetch(readable, 1)).await;
         assert_eq!(
             refused,

@@ -5,8 +5,8 @@ use std::hint::black_box;
 use bolero::{TypeGenerator, check};
 use engine::base::{Offset, WallMs};
 use engine::log::ProducerTable;
-use engine::log::cleaner::{Fate, Fill, OffsetMap, Round, Survivors};
-use engine::log::scan::{Budget, Due, Step, Walk, locate, whole_batches};
+use engine::log::cleaner::{BatchRetention, OffsetMap, OffsetMapBuilder, RecordFilter, Round};
+use engine::log::scan::{Budget, ExpectedBatch, HeaderScanner, Step, locate, whole_batches};
 use engine::record::{
     BatchHeader, Codec, Limits, Records, TimestampType, compress, crc_matches, inflate, payload,
     stamp_append_time, validate,
@@ -76,8 +76,11 @@ fn batches_that_are_compacted() {
             return;
         }
         let from = Offset(i64::from(*from));
-        let mut fill =
-            Fill::new(OffsetMap::new(from, header.next_offset(), 1 << 10, 900_000, 1), from, Vec::new());
+        let mut fill = OffsetMapBuilder::new(
+            OffsetMap::new(from, header.next_offset(), 1 << 10, 900_000, 1),
+            from,
+            Vec::new(),
+        );
         fill.visit(&batch);
         let map = fill.finish();
         let mut producers = ProducerTable::new();
@@ -85,15 +88,15 @@ fn batches_that_are_compacted() {
         for delete_retention_ms in [0, u64::MAX] {
             let round = Round::new(map.clone(), &producers, WallMs(2_000), delete_retention_ms);
             let mut out = Vec::new();
-            let fate = Survivors::new(&round, Vec::new()).visit(&batch, &mut out);
-            assert_eq!(fate == Fate::Dropped, out.is_empty());
+            let fate = RecordFilter::new(&round, Vec::new()).visit(&batch, &mut out);
+            assert_eq!(fate == BatchRetention::Dropped, out.is_empty());
             let Some(left) = BatchHeader::peek(&out) else { continue };
             assert!(crc_matches(&out) && left.total_bytes() == Some(out.len()));
             assert_eq!(
                 (left.base_offset(), left.last_offset()),
                 (header.base_offset(), header.last_offset())
             );
-            assert!(left.record_count() <= header.record_count() || fate == Fate::Kept);
+            assert!(left.record_count() <= header.record_count() || fate == BatchRetention::Kept);
         }
     });
 }
@@ -147,7 +150,7 @@ fn segments() {
         cuts.sort_unstable();
         let slices =
             [&bytes[..cuts[0]], &bytes[cuts[0]..cuts[1]], &bytes[cuts[1]..cuts[2]], &bytes[cuts[2]..]];
-        let walk = || Walk::new(&slices, 4096, 4096 + u64::from(stretch.end), Offset(0));
+        let walk = || HeaderScanner::new(&slices, 4096, 4096 + u64::from(stretch.end), Offset(0));
 
         let mut headers = walk();
         let mut steps = 0;
@@ -156,7 +159,9 @@ fn segments() {
             steps += 1;
             assert!(steps <= bytes.len(), "the walk does not move");
         }
-        for (due, gaps) in [(Due::From(Offset(0)), true), (Due::To(Offset(stretch.target)), false)] {
+        for (due, gaps) in
+            [(ExpectedBatch::From(Offset(0)), true), (ExpectedBatch::To(Offset(stretch.target)), false)]
+        {
             let _ = black_box(locate(walk(), due, gaps, Offset(stretch.target)));
         }
         let budget = Budget {

@@ -10,12 +10,12 @@ mod uniform;
 use std::collections::BTreeMap;
 
 use self::racks::{LiesIn, Racks};
-use super::member::Parts;
+use super::member::PartitionSet;
 use crate::base::TopicId;
 use crate::config::Assignor;
 
 /// Topics with the number of their partitions.
-pub(super) type Counts = BTreeMap<TopicId, i32>;
+pub(super) type TopicPartitionCounts = BTreeMap<TopicId, i32>;
 
 /// Somebody who gets partitions.
 pub(super) struct Subscriber<'a> {
@@ -26,16 +26,16 @@ pub(super) struct Subscriber<'a> {
     /// Topics that it wants, ascending.
     pub(super) topics: &'a [TopicId],
     /// What it was to have so far.
-    pub(super) current: &'a Parts,
+    pub(super) current: &'a PartitionSet,
 }
 
 /// What each subscriber shall have, in their order.
 pub(super) fn assign(
     assignor: Assignor,
     subscribers: &[Subscriber<'_>],
-    counts: &Counts,
+    counts: &TopicPartitionCounts,
     lies_in: LiesIn<'_>,
-) -> Vec<Parts> {
+) -> Vec<PartitionSet> {
     let racks = Racks::of(subscribers.iter().map(|one| (one.rack, one.topics)), lies_in);
     match assignor {
         Assignor::Uniform => uniform::assign(subscribers, counts, racks.as_ref()),

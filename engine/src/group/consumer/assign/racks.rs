@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use crate::base::{PartitionKey, TopicId};
-use crate::group::consumer::member::Parts;
+use crate::group::consumer::member::PartitionSet;
 
 /// Members of one rack that want the same topics are of one kind. A group with more kinds is assigned without a look at racks.
 const KINDS_MAX: usize = u64::BITS as usize;
@@ -16,24 +16,24 @@ const KINDS_MAX: usize = u64::BITS as usize;
 const CIRCLES_MAX: usize = 256;
 
 /// A rack, and topics in ascending order.
-type Kind<'a> = (Option<&'a str>, &'a [TopicId]);
+type MemberClass<'a> = (Option<&'a str>, &'a [TopicId]);
 
 /// Some kinds of members, a bit for each.
-type Kinds = u64;
+type MemberClassSet = u64;
 
 /// Whether a partition has a replica in a rack.
 pub(in crate::group::consumer) type LiesIn<'a> = &'a dyn Fn(PartitionKey, &str) -> bool;
 
 /// A group whose members name racks.
 pub(super) struct Racks<'a> {
-    kinds: Vec<Kind<'a>>,
+    kinds: Vec<MemberClass<'a>>,
     /// Of each subscriber.
     kind_of: Vec<usize>,
     lies_in: LiesIn<'a>,
 }
 
 /// Partitions that one member has together.
-pub(super) struct Lot {
+pub(super) struct PartitionBundle {
     pub(super) keys: Vec<PartitionKey>,
     /// His place among the subscribers.
     pub(super) holder: usize,
@@ -42,24 +42,24 @@ pub(super) struct Lot {
 }
 
 /// What each of so many subscribers has of these.
-pub(super) fn parts_of(lots: Vec<Lot>, subscribers: usize) -> Vec<Parts> {
-    let mut parts = vec![Parts::new(); subscribers];
+pub(super) fn parts_of(lots: Vec<PartitionBundle>, subscribers: usize) -> Vec<PartitionSet> {
+    let mut parts = vec![PartitionSet::new(); subscribers];
     lots.into_iter().for_each(|lot| parts[lot.holder].extend(lot.keys));
     parts
 }
 
 /// What lots have in common that can stand for each other.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Alike {
+struct BundleClass {
     held_by: usize,
-    wanted_by: Kinds,
-    near_to: Kinds,
+    wanted_by: MemberClassSet,
+    near_to: MemberClassSet,
 }
 
 impl<'a> Racks<'a> {
     /// Of subscribers with these racks and topics. `None` where racks make no difference.
     pub(super) fn of(
-        subscribers: impl Iterator<Item = Kind<'a>> + Clone,
+        subscribers: impl Iterator<Item = MemberClass<'a>> + Clone,
         lies_in: LiesIn<'a>,
     ) -> Option<Racks<'a>> {
         if subscribers.clone().zip(subscribers.clone().skip(1)).all(|(one, next)| one.0 == next.0) {
@@ -79,8 +79,8 @@ impl<'a> Racks<'a> {
     }
 
     /// Gives lots other holders.
-    pub(super) fn bring_near(&self, lots: &mut [Lot]) {
-        let mut stock: BTreeMap<Alike, Vec<usize>> = BTreeMap::new();
+    pub(super) fn bring_near(&self, lots: &mut [PartitionBundle]) {
+        let mut stock: BTreeMap<BundleClass, Vec<usize>> = BTreeMap::new();
         for (place, lot) in lots.iter().enumerate() {
             stock.entry(self.alike(lot)).or_default().push(place);
         }
@@ -95,28 +95,31 @@ impl<'a> Racks<'a> {
                     given.into_iter().zip(&circle).zip(givers.iter().cycle().skip(1))
                 {
                     lots[place].holder = *taker;
-                    stock.entry(Alike { held_by: self.kind_of[*taker], ..*alike }).or_default().push(place);
+                    stock
+                        .entry(BundleClass { held_by: self.kind_of[*taker], ..*alike })
+                        .or_default()
+                        .push(place);
                 }
             }
             stock.retain(|_, places| !places.is_empty());
         }
     }
 
-    fn alike(&self, lot: &Lot) -> Alike {
-        let mut alike = Alike { held_by: self.kind_of[lot.holder], wanted_by: 0, near_to: 0 };
+    fn alike(&self, lot: &PartitionBundle) -> BundleClass {
+        let mut alike = BundleClass { held_by: self.kind_of[lot.holder], wanted_by: 0, near_to: 0 };
         for (place, (rack, topics)) in self.kinds.iter().enumerate() {
             let wants = lot.keys.iter().all(|key| topics.binary_search(&key.topic).is_ok());
             let is_near = rack.is_some_and(|rack| lot.keys.iter().all(|key| (self.lies_in)(*key, rack)));
-            alike.wanted_by |= Kinds::from(wants) << place;
-            alike.near_to |= Kinds::from(is_near) << place;
+            alike.wanted_by |= MemberClassSet::from(wants) << place;
+            alike.near_to |= MemberClassSet::from(is_near) << place;
         }
         alike
     }
 }
 
 /// Lots of which each goes to the kind that has the next, and more are near than before: a cycle of negative cost, by Bellman and Ford.
-fn better_circle<'a>(kinds: usize, stock: impl Iterator<Item = &'a Alike>) -> Option<Vec<Alike>> {
-    let mut cheapest: BTreeMap<(usize, usize), (i64, Alike)> = BTreeMap::new();
+fn better_circle<'a>(kinds: usize, stock: impl Iterator<Item = &'a BundleClass>) -> Option<Vec<BundleClass>> {
+    let mut cheapest: BTreeMap<(usize, usize), (i64, BundleClass)> = BTreeMap::new();
     for alike in stock {
         let near = |kind: usize| (alike.near_to >> kind & 1) as i64;
         for to in (0..kinds).filter(|to| *to != alike.held_by && alike.wanted_by >> to & 1 == 1) {
@@ -137,7 +140,7 @@ fn better_circle<'a>(kinds: usize, stock: impl Iterator<Item = &'a Alike>) -> Op
     // So many steps back from what still got cheaper lie on the cycle.
     let mut back = std::iter::successors(came_by[last], |alike| came_by[alike.held_by]).skip(kinds);
     let first = back.next()?;
-    let mut circle: Vec<Alike> = back.take_while(|alike| *alike != first).collect();
+    let mut circle: Vec<BundleClass> = back.take_while(|alike| *alike != first).collect();
     circle.push(first);
     circle.reverse();
     Some(circle)
@@ -148,7 +151,7 @@ mod tests {
     use proptest::prelude::*;
     use uuid::Uuid;
 
-    use super::super::{Counts, Subscriber, assign};
+    use super::super::{Subscriber, TopicPartitionCounts, assign};
     use super::*;
     use crate::config::Assignor;
 
@@ -176,19 +179,19 @@ mod tests {
             assignor in prop::sample::select(vec![Assignor::Uniform, Assignor::Range]),
         ) {
             let topics = [TopicId(Uuid::from_u128(1))];
-            let counts = Counts::from([(topics[0], replicas.len() as i32)]);
+            let counts = TopicPartitionCounts::from([(topics[0], replicas.len() as i32)]);
             let lies_in = |key: PartitionKey, rack: &str| replicas[key.index as usize] >> (rack.as_bytes()[0] - b'a') & 1 == 1;
             let names = ["w", "x", "y", "z"];
-            let assigned = |current: &[Parts], lies_in: LiesIn<'_>| {
+            let assigned = |current: &[PartitionSet], lies_in: LiesIn<'_>| {
                 let subscribers = members.iter().zip(names).zip(current);
                 let subscribers = subscribers.map(|((rack, name), current)| Subscriber { name, rack: RACKS[*rack], topics: &topics, current });
                 assign(assignor, &subscribers.collect::<Vec<_>>(), &counts, lies_in)
             };
-            let nothing = vec![Parts::new(); members.len()];
+            let nothing = vec![PartitionSet::new(); members.len()];
             let (parts, blind) = (assigned(&nothing, &lies_in), assigned(&nothing, &|_, _| false));
-            let mut room: Vec<usize> = parts.iter().map(Parts::len).collect();
-            prop_assert_eq!(&room, &blind.iter().map(Parts::len).collect::<Vec<_>>());
-            let all: Parts = parts.iter().flatten().copied().collect();
+            let mut room: Vec<usize> = parts.iter().map(PartitionSet::len).collect();
+            prop_assert_eq!(&room, &blind.iter().map(PartitionSet::len).collect::<Vec<_>>());
+            let all: PartitionSet = parts.iter().flatten().copied().collect();
             prop_assert_eq!(all.len(), replicas.len());
             let near_of = |key: &PartitionKey| members.iter().map(|rack| RACKS[*rack].is_some_and(|rack| lies_in(*key, rack))).collect();
             let near: Vec<Vec<bool>> = all.iter().map(near_of).collect();

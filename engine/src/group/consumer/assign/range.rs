@@ -3,16 +3,16 @@
 
 use std::collections::BTreeMap;
 
-use super::racks::{Lot, Racks, parts_of};
-use super::{Counts, Subscriber, by_topic};
+use super::racks::{PartitionBundle, Racks, parts_of};
+use super::{Subscriber, TopicPartitionCounts, by_topic};
 use crate::base::{PartitionKey, TopicId};
-use crate::group::consumer::member::Parts;
+use crate::group::consumer::member::PartitionSet;
 
 pub(super) fn assign(
     subscribers: &[Subscriber<'_>],
-    counts: &Counts,
+    counts: &TopicPartitionCounts,
     racks: Option<&Racks<'_>>,
-) -> Vec<Parts> {
+) -> Vec<PartitionSet> {
     let mut together: BTreeMap<(Vec<usize>, i32), Vec<TopicId>> = BTreeMap::new();
     for (topic, places) in by_topic(subscribers) {
         if let Some(&count) = counts.get(&topic) {
@@ -28,7 +28,11 @@ pub(super) fn assign(
         for (rank, holder) in (0..).zip(places) {
             let end = next + share + i32::from(rank < more);
             let keys = |index| topics.iter().map(|&topic| PartitionKey { topic, index }).collect();
-            lots.extend((next..end).map(|index| Lot { keys: keys(index), holder, is_kept: false }));
+            lots.extend((next..end).map(|index| PartitionBundle {
+                keys: keys(index),
+                holder,
+                is_kept: false,
+            }));
             next = end;
         }
         if let Some(racks) = racks {

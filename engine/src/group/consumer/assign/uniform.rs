@@ -8,34 +8,34 @@ use std::collections::BTreeSet;
 
 use rustc_hash::FxHashSet;
 
-use super::racks::{Lot, Racks, parts_of};
-use super::{Counts, Subscriber, by_topic};
+use super::racks::{PartitionBundle, Racks, parts_of};
+use super::{Subscriber, TopicPartitionCounts, by_topic};
 use crate::base::{PartitionKey, TopicId};
-use crate::group::consumer::member::Parts;
+use crate::group::consumer::member::PartitionSet;
 
 /// How often all topics are looked at for a partition that had better move, where subscriptions differ.
 const PASSES_MAX: usize = 16;
 
 pub(super) fn assign(
     subscribers: &[Subscriber<'_>],
-    counts: &Counts,
+    counts: &TopicPartitionCounts,
     racks: Option<&Racks<'_>>,
-) -> Vec<Parts> {
+) -> Vec<PartitionSet> {
     let even = evenly(subscribers, counts);
     let Some(racks) = racks else { return even };
     let held =
         even.iter().enumerate().flat_map(|(holder, parts)| parts.iter().map(move |key| (holder, *key)));
-    let lot = |(holder, key): (usize, PartitionKey)| Lot {
+    let lot = |(holder, key): (usize, PartitionKey)| PartitionBundle {
         keys: vec![key],
         holder,
         is_kept: subscribers[holder].current.contains(&key),
     };
-    let mut lots: Vec<Lot> = held.map(lot).collect();
+    let mut lots: Vec<PartitionBundle> = held.map(lot).collect();
     racks.bring_near(&mut lots);
     parts_of(lots, subscribers.len())
 }
 
-fn evenly(subscribers: &[Subscriber<'_>], counts: &Counts) -> Vec<Parts> {
+fn evenly(subscribers: &[Subscriber<'_>], counts: &TopicPartitionCounts) -> Vec<PartitionSet> {
     let mut result = kept(subscribers, counts);
     let taken: FxHashSet<PartitionKey> = result.iter().flatten().copied().collect();
     let free = |topic: TopicId, count: i32| {
@@ -78,9 +78,9 @@ fn evenly(subscribers: &[Subscriber<'_>], counts: &Counts) -> Vec<Parts> {
 
 /// Moves partitions of one topic from those of its subscribers who have most of all topics, as far as they
 /// have some of this one, to those who have least. Says whether any moved.
-fn level_topic(topic: TopicId, places: &[usize], result: &mut [Parts]) -> bool {
+fn level_topic(topic: TopicId, places: &[usize], result: &mut [PartitionSet]) -> bool {
     let all = |topic| PartitionKey { topic, index: 0 }..=PartitionKey { topic, index: i32::MAX };
-    let last_of = |parts: &Parts| parts.range(all(topic)).next_back().copied();
+    let last_of = |parts: &PartitionSet| parts.range(all(topic)).next_back().copied();
     let mut low: BTreeSet<(usize, usize)> = places.iter().map(|&p| (result[p].len(), p)).collect();
     let mut high: BTreeSet<(usize, usize)> =
         low.iter().filter(|&&(_, p)| last_of(&result[p]).is_some()).copied().collect();
@@ -107,9 +107,9 @@ fn level_topic(topic: TopicId, places: &[usize], result: &mut [Parts]) -> bool {
 }
 
 /// What each has and still may have; nothing twice.
-fn kept(subscribers: &[Subscriber<'_>], counts: &Counts) -> Vec<Parts> {
+fn kept(subscribers: &[Subscriber<'_>], counts: &TopicPartitionCounts) -> Vec<PartitionSet> {
     let mut taken: FxHashSet<PartitionKey> = FxHashSet::default();
-    let mut keep = |subscriber: &Subscriber<'_>| -> Parts {
+    let mut keep = |subscriber: &Subscriber<'_>| -> PartitionSet {
         let may = |key: &&PartitionKey| {
             subscriber.topics.binary_search(&key.topic).is_ok()
                 && counts.get(&key.topic).is_some_and(|&count| (0..count).contains(&key.index))
@@ -120,7 +120,7 @@ fn kept(subscribers: &[Subscriber<'_>], counts: &Counts) -> Vec<Parts> {
 }
 
 /// Moves partitions from those who have most to those who have least.
-fn level(result: &mut [Parts], mut loads: BTreeSet<(usize, usize)>) {
+fn level(result: &mut [PartitionSet], mut loads: BTreeSet<(usize, usize)>) {
     while let (Some(&(low, to)), Some(&(high, from))) = (loads.first(), loads.last()) {
         if high <= low + 1 {
             return;

@@ -16,9 +16,9 @@ use wire::{
     init_producer_id, metadata, produce,
 };
 
-use super::super::answer::{Answered, answer};
+use super::super::handlers::{RequestOutcome, answer};
 use super::super::state::{Log, State};
-use crate::load::check::Findings;
+use crate::load::check::DataCheckCounts;
 use crate::load::plan::{Acks, Mode, Pace, Plan};
 use crate::load::{Failover, Outcome, Phase, run};
 
@@ -198,11 +198,11 @@ impl Brokers {
             _ => {}
         }
         match answer(frame, &mut self.state, *until, &mut out).expect("an answer") {
-            Answered::Later(later) => {
+            RequestOutcome::Later(later) => {
                 *until = Some(later);
                 None
             }
-            Answered::Now(mut records) => {
+            RequestOutcome::Now(mut records) => {
                 *until = None;
                 let mut bytes = Vec::new();
                 for segment in out.segments() {
@@ -342,7 +342,7 @@ fn is_whole(outcome: &Outcome) {
     let sent = outcome.records_sent;
     assert_eq!((outcome.records_acked, outcome.unanswered, outcome.errors.len()), (sent, 0, 0));
     // By the consumers, and once more afterwards.
-    assert_eq!(outcome.findings, Findings { read: 2 * sent, ..Findings::default() });
+    assert_eq!(outcome.findings, DataCheckCounts { read: 2 * sent, ..DataCheckCounts::default() });
     let Some(Failover { partitions, pause, lost }) = outcome.failover else { panic!("nobody noticed") };
     assert_eq!((partitions, lost), (2, Some(0)));
     assert!(pause >= UNAWARE, "{pause:?}");

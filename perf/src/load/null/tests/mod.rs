@@ -9,19 +9,19 @@ use engine::record::Codec;
 
 use engine::record::BatchHeader;
 
-use super::super::check::Findings;
-use super::super::interval::Clock;
+use super::super::check::DataCheckCounts;
+use super::super::interval::LatencyKind;
 use super::super::plan::{
     Acks, Arrivals, KeySpread, Mode, Pace, Payload, Plan, PlanError, Sizes, Stage, StartAt,
 };
 use super::super::warm::{WarmEnd, WarmRule};
 use super::super::{Outcome, run};
-use super::state::{Log, Stored};
+use super::state::{Log, StoredBatch};
 use super::*;
 
 /// What a dishonest or slow broker does to the third batch of a partition, once.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Plant {
+pub(super) enum InjectedFault {
     Lose,
     Repeat,
     Swap,
@@ -29,35 +29,36 @@ pub(super) enum Plant {
     Stall,
 }
 
-impl Plant {
+impl InjectedFault {
     pub(super) fn spoil(self, log: &mut Log) {
         if log.batches.len() != 3 {
             return;
         }
-        let count =
-            |stored: &Stored| i64::from(BatchHeader::peek(&stored.bytes).expect("a header").record_count());
+        let count = |stored: &StoredBatch| {
+            i64::from(BatchHeader::peek(&stored.bytes).expect("a header").record_count())
+        };
         match self {
             // The place stays taken, so that it happens once.
-            Plant::Lose => log.batches[2] = log.batches[1].clone(),
-            Plant::Repeat => {
+            InjectedFault::Lose => log.batches[2] = log.batches[1].clone(),
+            InjectedFault::Repeat => {
                 let third = log.batches[2].clone();
                 let base = third.base + count(&third);
-                log.batches.push_back(Stored::at(base, &third.bytes));
+                log.batches.push_back(StoredBatch::at(base, &third.bytes));
                 log.end += count(&third);
             }
-            Plant::Swap => {
+            InjectedFault::Swap => {
                 // Their places stay, their records change sides.
                 let (first, second) = (log.batches[1].clone(), log.batches[2].clone());
                 assert_eq!(count(&first), second.base - first.base, "batches of one size");
-                log.batches[1] = Stored::at(first.base, &second.bytes);
-                log.batches[2] = Stored::at(second.base, &first.bytes);
+                log.batches[1] = StoredBatch::at(first.base, &second.bytes);
+                log.batches[2] = StoredBatch::at(second.base, &first.bytes);
             }
-            Plant::Flip => {
+            InjectedFault::Flip => {
                 let mut bytes = log.batches[2].bytes.to_vec();
                 *bytes.last_mut().expect("bytes") ^= 1;
                 log.batches[2].bytes = bytes.into();
             }
-            Plant::Stall => std::thread::sleep(STALL),
+            InjectedFault::Stall => std::thread::sleep(STALL),
         }
     }
 }
@@ -114,7 +115,7 @@ fn drive(change: impl FnOnce(&mut Plan)) -> Outcome {
     spoiled(None, change)
 }
 
-fn spoiled(plant: Option<Plant>, change: impl FnOnce(&mut Plan)) -> Outcome {
+fn spoiled(plant: Option<InjectedFault>, change: impl FnOnce(&mut Plan)) -> Outcome {
     let options = Options { keep: true, ..Options::default() };
     let broker = NullBroker::launch_with(options, |state| state.plant = plant).expect("a broker in memory");
     let mut plan = plan(&broker);
@@ -129,29 +130,29 @@ fn a_longer_way_counts_from_the_planned_send_and_bounds_no_throughput() {
     const RTT: Duration = Duration::from_millis(40);
     let outcome = drive(|plan| (plan.rtt, plan.depth) = (RTT, 1_000));
     let sent = outcome.records_sent;
-    assert_eq!(outcome.findings, Findings { read: sent, ..Findings::default() });
+    assert_eq!(outcome.findings, DataCheckCounts { read: sent, ..DataCheckCounts::default() });
     assert_eq!((outcome.records_acked, outcome.unanswered), (sent, 0));
     assert!((6_400..7_600).contains(&sent), "{sent}");
     // Histograms round down.
     let least =
         |clock| Duration::from_nanos(outcome.measured.latency.of(clock).expect("samples").min()) + RTT / 100;
-    assert!(least(Clock::Response) >= RTT && least(Clock::Service) >= RTT);
+    assert!(least(LatencyKind::Response) >= RTT && least(LatencyKind::Service) >= RTT);
     // A record is there after half a round trip, and comes to a reader who waits for it after another half.
-    assert!(least(Clock::EndToEnd) >= RTT);
+    assert!(least(LatencyKind::EndToEnd) >= RTT);
 }
 
 #[test]
 fn an_open_loop_sends_its_plan_and_reads_it_all_back() {
     let outcome = drive(|_| {});
     let sent = outcome.records_sent;
-    assert_eq!(outcome.findings, Findings { read: sent, ..Findings::default() });
+    assert_eq!(outcome.findings, DataCheckCounts { read: sent, ..DataCheckCounts::default() });
     assert_eq!((outcome.records_acked, outcome.errors.len(), outcome.unanswered), (sent, 0, 0));
     // 350 ms of 20,000 a second; Poisson scatters by some 80.
     assert!((6_400..7_600).contains(&sent), "{sent}");
     let measured = &outcome.measured;
-    assert_eq!(measured.latency.of(Clock::Response).expect("samples").len(), outcome.records_planned);
-    assert_eq!(measured.latency.of(Clock::EndToEnd).expect("samples").len(), outcome.records_planned);
-    assert!(measured.latency.of(Clock::Service).is_some());
+    assert_eq!(measured.latency.of(LatencyKind::Response).expect("samples").len(), outcome.records_planned);
+    assert_eq!(measured.latency.of(LatencyKind::EndToEnd).expect("samples").len(), outcome.records_planned);
+    assert!(measured.latency.of(LatencyKind::Service).is_some());
     assert_eq!(measured.wall, Duration::from_millis(300));
     assert_eq!(measured.intervals.len(), 3);
 }
@@ -207,7 +208,7 @@ fn the_fetch_modes_read_their_set_again_and_again() {
     });
     assert!(outcome.findings.clean(), "{:?}", outcome.findings);
     assert!(outcome.findings.read > 2 * outcome.records_sent, "{:?}", outcome.findings);
-    assert!(outcome.measured.latency.of(Clock::Fetch).is_some());
+    assert!(outcome.measured.latency.of(LatencyKind::Fetch).is_some());
     assert_eq!(outcome.measured.counts.records_in, 0);
 }
 
@@ -221,24 +222,24 @@ fn each_lie_of_a_broker_is_found_under_its_name() {
         plan.duration = Duration::from_secs(600);
         plan.producers = 1;
     };
-    let lost = spoiled(Some(Plant::Lose), closed).findings;
+    let lost = spoiled(Some(InjectedFault::Lose), closed).findings;
     assert!(lost.lost > 0 && lost.duplicate == 0 && lost.reordered == 0 && lost.corrupt == 0, "{lost:?}");
-    let twice = spoiled(Some(Plant::Repeat), closed).findings;
+    let twice = spoiled(Some(InjectedFault::Repeat), closed).findings;
     assert!(twice.duplicate > 0 && twice.lost == 0 && twice.corrupt == 0, "{twice:?}");
-    let swapped = spoiled(Some(Plant::Swap), closed).findings;
+    let swapped = spoiled(Some(InjectedFault::Swap), closed).findings;
     assert!(swapped.reordered > 0 && swapped.lost == 0 && swapped.duplicate == 0, "{swapped:?}");
-    let flipped = spoiled(Some(Plant::Flip), closed).findings;
+    let flipped = spoiled(Some(InjectedFault::Flip), closed).findings;
     assert!(flipped.corrupt > 0, "{flipped:?}");
 }
 
 #[test]
 fn answers_that_come_after_they_were_given_up_are_no_lie() {
-    let outcome = spoiled(Some(Plant::Stall), |plan| {
+    let outcome = spoiled(Some(InjectedFault::Stall), |plan| {
         (plan.mode, plan.consumers) = (Mode::Produce, 0);
         plan.answers_max = Duration::from_millis(100);
     });
     assert!(outcome.unanswered > 0, "the broker was in time");
-    let response = outcome.measured.latency.of(Clock::Response).expect("samples");
+    let response = outcome.measured.latency.of(LatencyKind::Response).expect("samples");
     assert_eq!(response.len(), outcome.records_planned, "what was given up took a time too");
     assert!(response.max() >= 100_000_000, "{}", response.max());
     assert!(outcome.checked && outcome.findings.clean(), "{:?}", outcome.findings);

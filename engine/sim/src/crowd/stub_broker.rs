@@ -1,0 +1,254 @@
+//! What one broker notices of another that has nothing to do: it connects to each core and asks for signs of life, follows the
+//! metadata, and has whatever it is asked about. It keeps nothing, and sends no copies of what it leads.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use engine::base::{CoreId, LeaderEpoch, NodeId, Offset, Signal};
+use engine::io::{Link, Network, Runtime};
+use engine::metadata::Position;
+use engine::node::RpcMessage;
+use engine::peer::{
+    DialTarget, HANDSHAKE_BYTES_MAX, HandshakeOutcome, InboundHandshake, LocalBroker, OutboundHandshake,
+    PART_BYTES_MAX, PART_HEADER_BYTES, PartHeader, PeerFrame, ReceiveWindow, Secret, WINDOW_BYTES,
+};
+use engine::quorum::CommittedMetadata;
+use engine::replica::{ReplicatePartition, ReplicatePartitionResponse, ReplicateResponse, ReplicateResult};
+use futures_util::future::select;
+
+use crate::network::{Net, SimLink, SimNetwork};
+use crate::runtime::SimRuntime;
+
+/// As a real broker asks, and dials again.
+const PROBE_EVERY: Duration = Duration::from_millis(500);
+const DIAL_EVERY: Duration = Duration::from_millis(100);
+
+/// What passed between the real broker and all others.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Traffic {
+    /// Connections that were made, in either direction.
+    pub connections: u64,
+    /// Signs of life that were asked for, in either direction; each has its answer.
+    pub probes: u64,
+    /// Answers to who follows the metadata.
+    pub news: u64,
+    /// Their bytes.
+    pub news_bytes: u64,
+    /// Those of them that were all of the metadata.
+    pub snapshots: u64,
+}
+
+/// What all stand-ins have in common.
+pub(super) struct Shared {
+    pub(super) runtime: SimRuntime,
+    pub(super) secret: Secret,
+    pub(super) traffic: Cell<Traffic>,
+}
+
+impl Shared {
+    fn count(&self, count: impl FnOnce(&mut Traffic)) {
+        let mut traffic = self.traffic.get();
+        count(&mut traffic);
+        self.traffic.set(traffic);
+    }
+}
+
+/// What one of its cores has to say to the real broker's of the same number.
+#[derive(Default)]
+struct StubOutbox {
+    words: RefCell<VecDeque<RpcMessage>>,
+    changed: Signal,
+}
+
+/// One of them.
+pub(super) struct StubBroker {
+    shared: Rc<Shared>,
+    myself: LocalBroker,
+    mouths: Vec<StubOutbox>,
+    /// How far it has the metadata; `None` while it does not follow them.
+    known: Cell<Option<Position>>,
+    dialled: Cell<u64>,
+    tasks: RefCell<Vec<u64>>,
+}
+
+impl StubBroker {
+    /// It takes connections as the machine of its id, and dials machine 0.
+    pub(super) fn start(shared: Rc<Shared>, net: &Net, myself: LocalBroker) -> Rc<StubBroker> {
+        let mouths = (0..myself.cores).map(|_| StubOutbox::default()).collect();
+        let (known, dialled, tasks) = Default::default();
+        let this = Rc::new(StubBroker { shared, myself, mouths, known, dialled, tasks });
+        let network = net.of(myself.node.0 as usize);
+        for core in (0..myself.cores).map(CoreId) {
+            this.spawn(this.clone().keep_connected(network.clone(), core));
+        }
+        let host = this.clone();
+        this.spawn(async move {
+            loop {
+                let (link, host_of_link) = (network.accept().await, host.clone());
+                host.spawn(async move {
+                    host_of_link.hear(link).await;
+                });
+            }
+        });
+        this
+    }
+
+    pub(super) fn node(&self) -> NodeId {
+        self.myself.node
+    }
+
+    pub(super) fn known(&self) -> Option<Position> {
+        self.known.get()
+    }
+
+    /// It has the metadata up to there, and asks for more from now on.
+    pub(super) fn follow(&self, after: Position) {
+        self.known.set(Some(after));
+        self.say(CoreId(0), RpcMessage::FetchMetadata { request_id: after.index, after });
+    }
+
+    /// Its process ends, and so its connections.
+    pub(super) fn kill(&self) {
+        self.tasks.take().into_iter().for_each(|task| self.shared.runtime.world().stop_task(task));
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        self.tasks.borrow_mut().push(self.shared.runtime.start(task));
+    }
+
+    fn say(&self, core: CoreId, word: RpcMessage) {
+        let mouth = &self.mouths[usize::from(core.0)];
+        mouth.words.borrow_mut().push_back(word);
+        mouth.changed.notify();
+    }
+
+    async fn keep_connected(self: Rc<Self>, network: SimNetwork, core: CoreId) {
+        loop {
+            self.tell(&network, core).await;
+            self.shared.runtime.sleep(DIAL_EVERY).await;
+        }
+    }
+
+    /// One connection to the real broker, until it ends.
+    async fn tell(&self, network: &SimNetwork, core: CoreId) -> Option<()> {
+        let (runtime, mouth) = (&self.shared.runtime, &self.mouths[usize::from(core.0)]);
+        let link = network.dial(&Net::address(0)).await.ok()?;
+        self.dialled.update(|dialled| dialled + 1);
+        let (secret, whom) = (self.shared.secret.clone(), DialTarget { node: None, core });
+        let mut dialling =
+            OutboundHandshake::new(&self.myself, secret, core, self.dialled.get(), whom, runtime.random_id());
+        let hello = dialling.hello(&link.receive(HANDSHAKE_BYTES_MAX).await.ok()?).ok()?;
+        link.send(&[&hello]).await.ok()?;
+        dialling.finish(&link.receive(HANDSHAKE_BYTES_MAX).await.ok()?).ok()?;
+        self.shared.count(|traffic| traffic.connections += 1);
+        // The last question may have gone with the last connection.
+        mouth.words.borrow_mut().retain(|word| !matches!(word, RpcMessage::FetchMetadata { .. }));
+        self.known.get().filter(|_| core == CoreId(0)).into_iter().for_each(|known| self.follow(known));
+        // As a real one, it waits for no acknowledgement before its next word.
+        let listens = async { while link.receive(HANDSHAKE_BYTES_MAX).await.is_ok() {} };
+        select(pin!(self.speak(core, &link)), pin!(listens)).await;
+        None
+    }
+
+    /// What one core has to say, and its signs of life, until the connection ends.
+    async fn speak(&self, core: CoreId, link: &SimLink) -> Option<()> {
+        let (runtime, mouth) = (&self.shared.runtime, &self.mouths[usize::from(core.0)]);
+        let (mut number, mut probe_at) = (0, runtime.monotonic().after(PROBE_EVERY));
+        loop {
+            let (changed, word) = (mouth.changed.wait(), mouth.words.borrow_mut().pop_front());
+            let frame = match (word, probe_at.since(runtime.monotonic())) {
+                (Some(word), _) => {
+                    number += 1;
+                    PeerFrame::Part { header: PartHeader { number, is_last: true }, bytes: &word.encode() }
+                        .encode()
+                }
+                (None, Duration::ZERO) => {
+                    probe_at = probe_at.after(PROBE_EVERY);
+                    self.shared.count(|traffic| traffic.probes += 1);
+                    PeerFrame::Probe.encode()
+                }
+                (None, left) => {
+                    runtime.limited(left, changed).await;
+                    continue;
+                }
+            };
+            link.send(&[&frame]).await.ok()?;
+        }
+    }
+
+    /// One connection from the real broker, until it ends.
+    async fn hear(&self, link: SimLink) -> Option<()> {
+        let answering = InboundHandshake::new(self.shared.runtime.random_id());
+        link.send(&[&answering.challenge()]).await.ok()?;
+        let hello = link.receive(HANDSHAKE_BYTES_MAX).await.ok()?;
+        let answer = answering.respond(&hello, &self.myself, &self.shared.secret, WINDOW_BYTES as u32);
+        let HandshakeOutcome::Welcome(guest, welcome) = answer else {
+            panic!("the real broker is not welcome: {answer:?}")
+        };
+        link.send(&[&welcome]).await.ok()?;
+        if guest.connection == 0 {
+            // A starting broker asks for later metadata, which a stand-in never has.
+            return None;
+        }
+        self.shared.count(|traffic| traffic.connections += 1);
+        let mut intake = ReceiveWindow::default();
+        loop {
+            let frame = link.receive(PART_HEADER_BYTES + PART_BYTES_MAX).await.ok()?;
+            match PeerFrame::decode(&frame).expect("a frame") {
+                PeerFrame::Part { header: place, .. } => {
+                    let part = Bytes::from(frame).slice(PART_HEADER_BYTES..);
+                    if let Some(message) = intake.receive(place, part).expect("the next part") {
+                        intake.consume();
+                        self.take(guest.target_core, &message);
+                    }
+                }
+                _ => self.shared.count(|traffic| traffic.probes += 1),
+            }
+            let through = intake.acknowledge(self.shared.runtime.monotonic());
+            link.send(&[&PeerFrame::Ack { through }.encode()]).await.ok()?;
+        }
+    }
+
+    fn take(&self, core: CoreId, message: &Bytes) {
+        match RpcMessage::decode(message).expect("a word") {
+            RpcMessage::Replicate(copies) => {
+                let has = |copy: &ReplicatePartition| ReplicatePartitionResponse {
+                    key: copy.key,
+                    attempt: copy.attempt,
+                    result: ReplicateResult::Appended(copy.from),
+                };
+                let told = copies.partitions.iter().map(has).collect();
+                self.say(
+                    core,
+                    RpcMessage::ReplicateResponse(ReplicateResponse {
+                        request_id: copies.request_id,
+                        partitions: told,
+                    }),
+                );
+            }
+            RpcMessage::QueryLogs { request_id: question, keys } => {
+                let reaches = keys.into_iter().map(|key| (key, (LeaderEpoch(-1), Offset::ZERO))).collect();
+                self.say(core, RpcMessage::LogEnds { request_id: question, log_ends: reaches });
+            }
+            RpcMessage::FetchMetadataResponse { committed, .. } => {
+                self.shared.count(|traffic| {
+                    traffic.news += 1;
+                    traffic.news_bytes += message.len() as u64;
+                    traffic.snapshots += u64::from(matches!(committed, CommittedMetadata::Snapshot(_)));
+                });
+                let last = match committed {
+                    CommittedMetadata::Entries(entries) => entries.last().map(|entry| entry.position),
+                    CommittedMetadata::Snapshot(bytes) => Some(
+                        engine::metadata::storage::decode_snapshot(&bytes).expect("a snapshot").position(),
+                    ),
+                };
+                self.follow(last.or(self.known.get()).expect("it has asked"));
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! What must hold of all replicas: at any time, and once the cluster is at rest.
+
+use engine::base::{LeaderEpoch, NodeId};
+
+use super::brokers::{BROKERS, Brokers, id};
+use super::ledger::Partition;
+use crate::run::topic::CheckResult;
+
+/// What any replica shows, all that are in sync have durably. What was deleted none of them has.
+pub(super) fn check_shown(brokers: &Brokers, partition: &Partition) -> CheckResult {
+    let Some((key, state)) = brokers.partition(partition) else { return Ok(()) };
+    if !state.isr.iter().chain(&state.leader).all(|node| state.replicas.contains(node)) {
+        return Err(partition.told(&format!("who has it no more leads it or is in sync: {state:?}")));
+    }
+    let unclean_epoch = |broker| Some(brokers.replica_image(broker, &state)?.partition(key)?.unclean_epoch);
+    if state.unclean_epoch.is_some() && !partition.may_lose {
+        return Err(partition.told("a replica led that was not in sync, and nobody has allowed that"));
+    }
+    // Whoever has not heard of an unclean election shows what is lost.
+    let ends = |broker| {
+        brokers.ends(broker, key, &state).filter(|_| unclean_epoch(broker) == Some(state.unclean_epoch))
+    };
+    let shown = (0..BROKERS).filter_map(|broker| Some((ends(broker)?.high_watermark, broker))).max();
+    // A replica that lost data stays in the ISR until the loss is detected. The clients check that it does no harm meanwhile.
+    let intact = || (0..BROKERS).filter(|broker| brokers.tampered.get() != Some(*broker));
+    let in_sync = || intact().filter(|broker| state.isr.contains(&id(*broker)));
+    let gone = partition.ledger.borrow().gone;
+    if let Some(broker) = in_sync().find(|broker| ends(*broker).is_some_and(|ends| ends.log_start.0 < gone)) {
+        let broker = id(broker).0;
+        return Err(
+            partition.told(&format!("broker {broker} is in sync, and has what is deleted below {gone}"))
+        );
+    }
+    let lowest = in_sync().filter_map(|broker| Some((ends(broker)?.durable, broker))).min();
+    match (shown, lowest) {
+        (Some((shown, by)), Some((durable, broker))) if durable < shown => Err(partition.told(&format!(
+            "broker {} shows what is below {shown}, and {}, which is in sync, has {durable}",
+            id(by).0,
+            id(broker).0
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Takes note of unclean elections, and of where the logs of their leaders ended. How many are new.
+pub(super) fn note_losses(brokers: &Brokers, partition: &Partition) -> u64 {
+    let Some((key, state)) = brokers.partition(partition) else { return 0 };
+    let Some((epoch, leader)) = state.unclean_epoch.zip(state.leader) else { return 0 };
+    let Some(shard) = brokers.shard(leader.0 as usize - 1, &state) else { return 0 };
+    let before = LeaderEpoch(epoch.0 - 1);
+    let Ok(Some(ended)) = shard.reader().epoch_end(key, before) else { return 0 };
+    let losses = &mut partition.ledger.borrow_mut().losses;
+    if losses.contains_key(&epoch.0) {
+        return 0;
+    }
+    losses.insert(epoch.0, (ended.epoch.0, ended.end.0));
+    1
+}
+
+/// Whether a partition is at rest where all brokers but `absent` run: who can be in sync is, and all that there is can be read.
+pub(super) fn check_rest(brokers: &Brokers, partition: &Partition, absent: Option<usize>) -> CheckResult {
+    let told = |what: String| Err(partition.told(&what));
+    let Some((key, state)) = brokers.partition(partition) else { return told("nobody knows it".to_owned()) };
+    if absent.is_none() && state.reassignment.is_some() {
+        return told(format!("its replicas are on their way: {state:?}"));
+    }
+    let elsewhere = (0..BROKERS).find(|broker| {
+        !state.replicas.contains(&id(*broker)) && brokers.ends(*broker, key, &state).is_some()
+    });
+    if let Some(broker) = elsewhere {
+        return told(format!("{:?} has a replica that it should not have", id(broker)));
+    }
+    let absent = absent.map(id);
+    let is_absent = |node: &NodeId| Some(*node) == absent;
+    let is_awaited = state.isr.iter().chain(&state.elr).chain(&state.last_known_elr).any(is_absent);
+    if is_awaited && state.isr.iter().chain(&state.elr).all(is_absent) {
+        // Nobody else has all of it.
+        return if partition.may_lose { told("nobody who is left leads it".to_owned()) } else { Ok(()) };
+    }
+    let mut wanted: Vec<NodeId> =
+        state.replicas.iter().copied().filter(|node| Some(*node) != absent).collect();
+    let mut in_sync = state.isr.clone();
+    wanted.sort_unstable();
+    in_sync.sort_unstable();
+    if in_sync != wanted {
+        return told(format!("{in_sync:?} are in sync, not {wanted:?}"));
+    }
+    let Some(leader) = state.leader else { return told("nobody leads it".to_owned()) };
+    let ends = |node: NodeId| brokers.ends(node.0 as usize - 1, key, &state);
+    let Some(led) = ends(leader) else { return told(format!("{leader:?} leads it and has none")) };
+    // Too few are in sync for anybody to be told that it is safe.
+    let stands_still = wanted.len() < partition.in_sync_min.min(state.replication_factor());
+    if led.high_watermark != led.log_end && !stands_still {
+        return told(format!(
+            "its leader shows what is below {}, and has {}",
+            led.high_watermark, led.log_end
+        ));
+    }
+    for node in wanted {
+        let there = ends(node).map(|ends| ends.durable);
+        if there != Some(led.log_end) {
+            return told(format!("{node:?} has {there:?}, and its leader {}", led.log_end));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a partition has a leader and enough in-sync replicas for `acks=all`.
+pub(super) fn is_writable(brokers: &Brokers, partition: &Partition) -> bool {
+    brokers.partition(partition).is_some_and(|(_, state)| {
+        state.leader.is_some() && state.isr.len() >= partition.in_sync_min.min(state.replication_factor())
+    })
+}

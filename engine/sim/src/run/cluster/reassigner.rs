@@ -1,0 +1,128 @@
+//! An administrator who gives partitions other replicas, more or fewer, and takes that back now and then.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use wire::alter_partition_reassignments::{Partition as Asked, Request, Response, Topic};
+use wire::{ErrorCode, Message, Reader, elect_leaders};
+
+use super::brokers::{Brokers, id};
+use super::ledger::Partition;
+use crate::network::Net;
+use crate::random::Random;
+use crate::run::topic::CheckResult;
+
+/// One time in so many he takes back what is under way.
+const TAKEN_BACK: usize = 6;
+
+/// Shorter than the time that the client waits, so that the broker does not retry an abandoned request.
+const ADMIN_TIMEOUT_MS: i32 = 2_500;
+
+/// The longest time between cutting a link and the first election, ms.
+const DIVERGENCE_MS_MAX: u64 = 200;
+
+/// The longest pause between two elections in one partition, ms.
+const ELECTION_PAUSE_MS_MAX: u64 = 700;
+
+/// Moves a partition to a number of replicas within `counts`, chosen from the first `counts.end()` brokers.
+pub(super) async fn reassign(
+    brokers: &Brokers,
+    counts: RangeInclusive<usize>,
+    partition: &Partition,
+    random: &mut Random,
+) -> CheckResult {
+    let (least, count) = counts.into_inner();
+    let mut nodes: Vec<i32> = (0..count).map(|broker| id(broker).0).collect();
+    (1..count).for_each(|at| nodes.swap(at, random.index(at + 1)));
+    nodes.truncate(least + random.index(count - least + 1));
+    let replicas = (random.index(TAKEN_BACK) > 0).then_some(nodes);
+    assign(brokers, random.index(brokers.count), partition, replicas, random).await
+}
+
+/// Elects the next replica, up to three times in a row.
+pub(super) async fn rotate_leader(
+    brokers: &Brokers,
+    partition: &Partition,
+    random: &mut Random,
+) -> CheckResult {
+    for _ in 0..random.within(1..4) {
+        elect_next(brokers, random.index(brokers.count), partition, random).await?;
+    }
+    Ok(())
+}
+
+/// Cuts the link from the leader to the next replica, and passes the leadership once around while that replica is still in the ISR.
+pub(super) async fn diverge(
+    brokers: &Brokers,
+    net: &Net,
+    partition: &Partition,
+    random: &mut Random,
+) -> CheckResult {
+    let replicas = succession(brokers, partition).unwrap_or_default();
+    let [next, .., leader] = replicas[..] else { return Ok(()) };
+    brokers.trace(|| partition.told(&format!("broker {next} is cut off from its leader {leader}")));
+    let link = [leader, next].map(|node| node as usize - 1);
+    let bystander = (0..brokers.count).find(|broker| !link.contains(broker)).unwrap_or(0);
+    net.block(link[0], link[1], true);
+    brokers.world.sleep(Duration::from_millis(random.within(0..DIVERGENCE_MS_MAX))).await;
+    for _ in &replicas {
+        elect_next(brokers, bystander, partition, random).await?;
+    }
+    net.block(link[0], link[1], false);
+    Ok(())
+}
+
+/// The replicas, rotated so that the leader is last. `None` without a leader or during a reassignment.
+fn succession(brokers: &Brokers, partition: &Partition) -> Option<Vec<i32>> {
+    let (_, mut state) = brokers.partition(partition).filter(|(_, state)| state.reassignment.is_none())?;
+    let leader = state.replicas.iter().position(|node| Some(*node) == state.leader)?;
+    state.replicas.rotate_left(leader + 1);
+    Some(state.replicas.iter().map(|node| node.0).collect())
+}
+
+/// Asks broker `via` to make the next replica the preferred leader and to elect it.
+async fn elect_next(
+    brokers: &Brokers,
+    via: usize,
+    partition: &Partition,
+    random: &mut Random,
+) -> CheckResult {
+    const VERSION: i16 = 2;
+    let Some(replicas) = succession(brokers, partition) else { return Ok(()) };
+    assign(brokers, via, partition, Some(replicas), random).await?;
+    let topic = elect_leaders::Topic { topic: &partition.topic, partitions: vec![partition.index] };
+    let request = elect_leaders::Request {
+        topic_partitions: Some(vec![topic]),
+        timeout_ms: ADMIN_TIMEOUT_MS,
+        ..Default::default()
+    };
+    // The election is refused if the preferred replica is out of sync, so any response is acceptable.
+    brokers.request(via, (VERSION, &request), random).await;
+    brokers.world.sleep(Duration::from_millis(random.within(0..ELECTION_PAUSE_MS_MAX))).await;
+    Ok(())
+}
+
+/// Starts a reassignment, or cancels the current one if `replicas` is `None`.
+async fn assign(
+    brokers: &Brokers,
+    via: usize,
+    partition: &Partition,
+    replicas: Option<Vec<i32>>,
+    random: &mut Random,
+) -> CheckResult {
+    const VERSION: i16 = 0;
+    let Some(mut connection) = brokers.connect(via, random) else { return Ok(()) };
+    let asked = Asked { partition_index: partition.index, replicas: replicas.clone() };
+    let topic = Topic { name: &partition.topic, partitions: vec![asked] };
+    let request = Request { topics: vec![topic], timeout_ms: ADMIN_TIMEOUT_MS, ..Default::default() };
+    let Some(body) = brokers.call(&mut connection, VERSION, &request).await else { return Ok(()) };
+    connection.close();
+    let response = Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
+    let told = response.responses.first().and_then(|topic| topic.partitions.first());
+    match told.ok_or("a move is answered without its partition")?.error_code {
+        // Nothing was under way, or only those would be left that lack something.
+        ErrorCode::None | ErrorCode::NoReassignmentInProgress | ErrorCode::InvalidReplicaAssignment => Ok(()),
+        error if error.is_retriable() => Ok(()),
+        error => Err(format!("{replicas:?} are refused as replicas: {error:?}")),
+    }
+}

@@ -1,0 +1,51 @@
+//! What must hold of the work that shards do by themselves.
+
+use std::time::Duration;
+
+use engine::shard::{KnownCorruption, Shard};
+
+use super::story::Story;
+use super::topic::CheckResult;
+use crate::disk::SimDisk;
+use crate::world::World;
+
+/// How often it is looked whether a jump that is held is written down, and after how many looks it must be: the engine
+/// tries every five seconds.
+const LOOK: Duration = Duration::from_millis(250);
+const WRITTEN_WITHIN: u32 = 30;
+
+/// What background work came to when a life ends: on a disk that `works` none of it fails or finds damage.
+pub(super) fn judge(shard: &Shard<SimDisk>, works: bool, story: &mut Story) -> CheckResult {
+    let (stats, scrub) = (shard.stats(), shard.scrubber().scrub_report());
+    story.compactions += stats.compactions;
+    story.scrubbed += u64::from(scrub.pass > 0);
+    if !works {
+        return Ok(());
+    }
+    if stats.compaction_errors > 0 {
+        return Err("a round of compaction failed on a disk that works".to_owned());
+    }
+    let listed =
+        shard.known_corruptions().into_iter().find(|part| matches!(part, KnownCorruption::Range(..)));
+    if scrub.corrupt_ranges > 0 || listed.is_some() {
+        return Err(format!("damage is listed on a disk that works: {listed:?}, {scrub:?}"));
+    }
+    Ok(())
+}
+
+/// Core 0 writes down whether it holds a jump of the clock.
+pub(super) async fn see_time_written(world: World, shard: Shard<SimDisk>) -> CheckResult {
+    let mut differs = 0;
+    while !world.has_errors() {
+        // Looks are counted and not time: where it passes at once, the shard had none to write.
+        world.sleep(LOOK).await;
+        let held = shard.clock().clock_report(world.now()).held;
+        let is_written = world.remembered().map(|time| time.held) == Some(held);
+        differs = if is_written { 0 } else { differs + 1 };
+        if differs > WRITTEN_WITHIN {
+            let told = if held { "held" } else { "believed" };
+            return Err(format!("a clock that is {told} is not written down as that"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! The knobs of a load: each is a flag, a key of a workload file and a line of the report, under one
+//! name, defined once.
+
+use std::num::ParseFloatError;
+
+use serde::Deserialize;
+
+use super::quantity::{
+    AcksArg, Bytes, CodecArg, DurationArg, Fraction, RatePlan, SettingArg, SizeRange, pairs,
+};
+use super::slo::{self, Slo};
+use crate::load::plan::{Arrivals, KeySpread, Mode, StartAt, TopicDurability, TransactionSize};
+
+/// Options that define the load. `super::resolve` supplies the defaults.
+#[derive(clap::Args, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[command(next_help_heading = "Load")]
+pub struct LoadOptions {
+    /// Workload files only: the name shown in reports.
+    #[arg(skip)]
+    pub name: Option<String>,
+    /// Workload files only: a one-line description.
+    #[arg(skip)]
+    pub about: Option<String>,
+    /// Operations to measure [default: both]
+    #[arg(long, value_enum)]
+    pub mode: Option<Mode>,
+    /// How long to measure, excluding the warm-up [default: 30s]
+    #[arg(long, value_name = "TIME")]
+    pub duration: Option<DurationArg>,
+    /// Warm-up time; its records are verified but not measured [default: 5s]
+    #[arg(long, value_name = "TIME", visible_alias = "warm-up")]
+    pub warmup: Option<DurationArg>,
+    /// Warm up until two consecutive windows differ by at most this fraction, such as 0.05 for 5 % [default: use only
+    /// --warmup]
+    #[arg(long, value_name = "SHARE")]
+    pub warmup_tolerance: Option<f64>,
+    /// Length of the windows that --warmup-tolerance compares [default: 5s]
+    #[arg(long, value_name = "TIME")]
+    pub warmup_window: Option<DurationArg>,
+    /// Longest warm-up with --warmup-tolerance, even if results are not yet stable [default: 2m]
+    #[arg(long, value_name = "TIME")]
+    pub warmup_max: Option<DurationArg>,
+    /// The report.json of a warmed-up run of this load on the same broker; the warm-up can end as soon as its first
+    /// window matches that run
+    #[arg(long, value_name = "FILE", requires = "warmup_tolerance")]
+    pub warmup_like: Option<String>,
+    /// Records per second across all producers (open loop); 0 sends as fast as the broker responds (closed loop)
+    /// [default: 20000, unless --depth is given]
+    #[arg(long, value_name = "N", alias = "throughput", allow_negative_numbers = true, value_parser = rate)]
+    pub rate: Option<f64>,
+    /// Send rate in MB (10^6 bytes) of keys and values per second
+    #[arg(long, value_name = "MB", conflicts_with = "rate")]
+    pub mb_rate: Option<f64>,
+    /// Measure the maximum rate first, then send at this fraction of it, such as 50%
+    #[arg(long, value_name = "SHARE", conflicts_with_all = ["rate", "mb_rate"])]
+    pub rate_of_max: Option<Fraction>,
+    /// A sequence of rates that repeats throughout the measurement, such as "5000 for 10s, 40000 for 1s"
+    #[arg(long, value_name = "STAGES", conflicts_with_all = ["rate", "mb_rate", "rate_of_max"])]
+    pub rate_plan: Option<RatePlan>,
+    /// Number of records that a producer schedules at the same instant [default: 1]
+    #[arg(long, value_name = "N")]
+    pub batch_records: Option<u32>,
+    /// Distribution of the time between sends [default: poisson]
+    #[arg(long, value_enum)]
+    pub arrivals: Option<Arrivals>,
+    /// Requests in flight per connection; selects a closed loop if no rate is given [default: 5]
+    #[arg(long, value_name = "N")]
+    pub depth: Option<usize>,
+    /// Size of each record value, or a range such as 100..2000; at least 24 bytes [default: 1KiB]
+    #[arg(long, value_name = "SIZE")]
+    pub record_size: Option<SizeRange>,
+    /// Send a batch when it reaches this size, like batch.size [default: 16KiB]
+    #[arg(long, value_name = "SIZE")]
+    pub batch_size: Option<Bytes>,
+    /// Send a batch this long after its first record was scheduled, like linger.ms [default: 0s]
+    #[arg(long, value_name = "TIME")]
+    pub linger: Option<DurationArg>,
+    /// Number of partitions [default: 6]
+    #[arg(long, value_name = "N")]
+    pub partitions: Option<usize>,
+    /// Number of producers, each with its own connection [default: 4]
+    #[arg(long, value_name = "N", visible_alias = "connections")]
+    pub producers: Option<usize>,
+    /// Number of consumers per group, each with its own connection [default: 2]
+    #[arg(long, value_name = "N")]
+    pub consumers: Option<usize>,
+    /// Number of consumer groups; each group reads every record [default: 1]
+    #[arg(long, value_name = "N")]
+    pub groups: Option<usize>,
+    /// Where consumers start when --preload is used [default: end]
+    #[arg(long, value_enum)]
+    pub start_at: Option<StartAt>,
+    /// Number of consumers in an extra group that repeatedly reads the preloaded records during the run [default: 0]
+    #[arg(long, value_name = "N")]
+    pub catch_up: Option<usize>,
+    /// Start the --catch-up consumers this long after the measurement begins [default: 0s]
+    #[arg(long, value_name = "TIME")]
+    pub catch_up_after: Option<DurationArg>,
+    /// Number of distinct keys, which determine the partition; 0 sends no keys [default: 0]
+    #[arg(long, value_name = "N")]
+    pub keys: Option<u64>,
+    /// Key distribution [default: uniform]
+    #[arg(long, value_enum)]
+    pub key_spread: Option<KeySpread>,
+    /// Fraction of each value that is random; the rest is a repeated letter [default: 100%, or 50% with compression]
+    #[arg(long, value_name = "SHARE", conflicts_with = "payload_file")]
+    pub random_share: Option<Fraction>,
+    /// Fill record values with the contents of this file, repeated as needed
+    #[arg(long, value_name = "FILE")]
+    pub payload_file: Option<String>,
+    /// Producer acks setting: all, 1 or 0 [default: all]
+    #[arg(long, value_name = "all|1|0", allow_negative_numbers = true)]
+    pub acks: Option<AcksArg>,
+    /// Compression codec: none, gzip, snappy, lz4 or zstd [default: none]
+    #[arg(long, value_name = "CODEC")]
+    pub compression: Option<CodecArg>,
+    /// Use idempotent producers [default: true with --nodes or --transactional, if --acks and --depth allow it]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub idempotence: Option<bool>,
+    /// Produce in transactions and consume with read_committed. Commit after a record count (1000) or a time (10ms);
+    /// 100ms if no value is given
+    #[arg(long, value_name = "N|TIME", num_args = 0..=1, default_missing_value = "100ms")]
+    pub transactional: Option<TransactionSize>,
+    /// Durability mode of the topic, set through flush.messages on any broker [default: the broker's setting]
+    #[arg(long, value_enum, conflicts_with = "relaxed")]
+    pub promise: Option<TopicDurability>,
+    /// Acknowledge records before they are flushed, by setting flush.messages=N; without N, never flush by count
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "9223372036854775807")]
+    pub relaxed: Option<i64>,
+    /// Replication factor of the topic; -1 uses the broker's default [default: -1, or 3 with --nodes]
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    pub replication_factor: Option<i16>,
+    /// Number of local brokers to start: 1, 3 or 5. With 3 or 5, the topic has three replicas and the report shows the
+    /// cost of replication [default: 1]
+    #[arg(long, value_name = "N")]
+    pub nodes: Option<usize>,
+    /// With --nodes: kill the broker that leads the most partitions halfway through, and report the failover pause and
+    /// any lost records
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub kill_one: Option<bool>,
+    /// Connect with TLS; a local broker gets a temporary certificate
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub tls: Option<bool>,
+    /// Consumer fetch.max.bytes setting [default: 1MiB]
+    #[arg(long, value_name = "SIZE")]
+    pub fetch_max_bytes: Option<Bytes>,
+    /// Simulated network round-trip time between clients and broker, half in each direction [default: 0s]
+    #[arg(long, value_name = "TIME")]
+    pub rtt: Option<DurationArg>,
+    /// Amount of data to write before the run for consumers to read [default: 16MiB for fetch-hot, 8GiB for fetch-cold,
+    /// otherwise 0]
+    #[arg(long, value_name = "SIZE")]
+    pub preload: Option<Bytes>,
+    /// Stop early after writing this many bytes of keys and values [default: derived from the other options]
+    #[arg(long, value_name = "SIZE", visible_alias = "disk-budget")]
+    #[serde(alias = "disk-budget")]
+    pub bytes: Option<Bytes>,
+    /// Topic setting, using Kafka's name; may be repeated
+    #[arg(long, value_name = "NAME=VALUE")]
+    #[serde(default, deserialize_with = "pairs")]
+    pub topic_config: Vec<SettingArg>,
+    /// Workload files only: settings for the local broker, equivalent to --set.
+    #[arg(skip)]
+    #[serde(default, deserialize_with = "pairs")]
+    pub broker_config: Vec<SettingArg>,
+    /// Limit on a metric in report.json, such as "produce.response_us.p99 < 3ms"; exits with 99 if it is not met. May
+    /// be repeated
+    #[arg(long, value_name = "METRIC<LIMIT")]
+    #[serde(default, deserialize_with = "slo::table")]
+    pub slo: Vec<Slo>,
+    /// Name of the topic that the run creates and deletes [default: generated]
+    #[arg(long, value_name = "NAME")]
+    pub topic: Option<String>,
+    /// Random seed for arrival times, sizes, keys and payloads [default: 1]
+    #[arg(long, value_name = "N")]
+    pub seed: Option<u64>,
+}
+
+/// The names of the knobs that say when records are sent: one replaces whichever there was.
+pub const PACES: [&str; 4] = ["rate", "mb-rate", "rate-of-max", "rate-plan"];
+
+impl LoadOptions {
+    /// Whether one of [`PACES`] is set.
+    #[must_use]
+    pub fn is_paced(&self) -> bool {
+        let LoadOptions { rate, mb_rate, rate_of_max, rate_plan, .. } = self;
+        rate.is_some() || mb_rate.is_some() || rate_of_max.is_some() || rate_plan.is_some()
+    }
+
+    /// The same without any of [`PACES`].
+    #[must_use]
+    pub fn unpaced(self) -> LoadOptions {
+        LoadOptions { rate: None, mb_rate: None, rate_of_max: None, rate_plan: None, ..self }
+    }
+}
+
+/// `kafka-producer-perf-test` says -1 where we say 0.
+fn rate(text: &str) -> Result<f64, ParseFloatError> {
+    text.parse().map(|rate| if rate == -1.0 { 0.0 } else { rate })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, Command, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn the_words_of_kafkas_perf_test_mean_the_same() {
+        let line = ["bench", "--throughput", "-1", "--acks", "-1"];
+        let matches = LoadOptions::augment_args(Command::new("bench")).get_matches_from(line);
+        let knobs = LoadOptions::from_arg_matches(&matches).expect("knobs");
+        assert_eq!((knobs.rate, knobs.acks), (Some(0.0), "all".parse().ok()));
+    }
+}

@@ -1,0 +1,194 @@
+//! Where cores leave their numbers for others to read.
+
+use std::sync::{Arc, Mutex};
+
+use engine::base::{ClockReport, Instant};
+use engine::metadata::Position;
+use engine::node::PartitionCounts;
+use engine::shard::{ScrubReport, ShardStats};
+
+use super::clock::ClockAcceptance;
+use super::corruption;
+use super::scrape::{ScrapeExchange, ScrapeResponse};
+use crate::runtime::Core;
+use crate::runtime::{CloseReason, DirectoryStatus, Histograms, clock};
+
+/// Relaxed topics that are named on the page; further ones are only counted.
+const RELAXED_NAMED_MAX: usize = 1000;
+
+/// One core's numbers at one moment.
+#[derive(Clone, Default, Debug)]
+pub struct CoreReport {
+    /// When they were taken, by the process's monotonic clock.
+    pub at: Instant,
+    /// CPU time of the core's thread since it began, nanoseconds.
+    pub busy_nanos: u64,
+    /// Name, meaning, value.
+    pub counters: Vec<(&'static str, &'static str, u64)>,
+    /// Connections closed, by reason.
+    pub closed: [u64; CloseReason::COUNT],
+    /// Connections open.
+    pub connections: usize,
+    /// Receive memory held, bytes.
+    pub receive_bytes: usize,
+    /// Log memory held by replies, bytes.
+    pub lease_bytes: usize,
+    /// Disk operations under way.
+    pub disk_ops: usize,
+    /// Requests that wait for a commit.
+    pub commit_waiters: usize,
+    /// Mail that waits to be handed to other cores.
+    pub mails_waiting: usize,
+    /// The shard's.
+    pub shard: ShardStats,
+    /// Partitions by who leads them and what they lack …
+    pub partitions: PartitionCounts,
+    /// … as of this place in the metadata log.
+    pub metadata: Position,
+    /// Whether this broker leads the metadata quorum; told by core 0 alone.
+    pub leads_quorum: bool,
+    /// Topics whose records count as durable once flushed; on core 0 alone.
+    pub topics_durable: usize,
+    /// Topics whose records count as durable once written; on core 0 alone.
+    pub topics_relaxed: usize,
+    /// Names of the latter.
+    pub relaxed: Vec<String>,
+    /// Stored settings of topics and brokers that are not valid any more; on core 0 alone.
+    pub settings_ignored: usize,
+    /// How it judges the wall clock.
+    pub clock: ClockReport,
+    /// How far its scrub has come.
+    pub scrub: ScrubReport,
+    /// What is damaged, one JSON object a line.
+    pub damage: Arc<str>,
+    /// How long its requests took.
+    pub histograms: Histograms,
+}
+
+/// The newest report of each core.
+#[derive(Debug)]
+pub struct AdminState {
+    cores: Vec<Mutex<CoreReport>>,
+    lag: ScrapeExchange,
+    clock: ClockAcceptance,
+    standing: Arc<DirectoryStatus>,
+}
+
+impl AdminState {
+    /// A board for that many cores.
+    #[must_use]
+    pub fn new(cores: usize, standing: Arc<DirectoryStatus>) -> AdminState {
+        AdminState {
+            cores: (0..cores).map(|_| Mutex::default()).collect(),
+            lag: ScrapeExchange::new(cores),
+            clock: ClockAcceptance::new(cores),
+            standing,
+        }
+    }
+
+    /// What is known of the data directory.
+    #[must_use]
+    pub fn standing(&self) -> &DirectoryStatus {
+        &self.standing
+    }
+
+    /// Brings a core's report up to date. While somebody reads it, it stays as it is: a core waits for
+    /// nobody.
+    pub fn publish(&self, core: &Core, connections: usize) {
+        let Ok(mut report) = self.cores[usize::from(core.id.0)].try_lock() else { return };
+        report.at = clock::monotonic();
+        report.busy_nanos = thread_cpu_nanos();
+        report.counters.clear();
+        report.counters.extend(core.counters.all());
+        let suppressed = core.context.log_limiter.suppressed_total();
+        report.counters.push(("log_lines_suppressed", "Log lines dropped by rate limiting.", suppressed));
+        report.closed = std::array::from_fn(|i| core.counters.closed[i].get());
+        report.connections = connections;
+        report.receive_bytes = core.buffers.held();
+        report.lease_bytes = core.leases.held() + core.copy_budget.held();
+        report.disk_ops = store::ops_in_flight();
+        report.commit_waiters = core.purgatory.waiting_for_commit();
+        report.mails_waiting = core.context.mailbox.queued();
+        report.shard = core.shard.stats();
+        let known = core.catalog().image().position();
+        if report.metadata != known {
+            (report.partitions, report.metadata) = (core.replicas.partition_counts(), known);
+            if core.id.0 == 0 {
+                report.name_topics(core);
+            }
+        }
+        report.leads_quorum = core.metadata.leads_quorum();
+        report.clock = core.shard.clock().clock_report(clock::now());
+        report.scrub = core.shard.scrubber().scrub_report();
+        let damaged = report.shard.corrupt_ranges + report.shard.partitions_quarantined > 0;
+        if damaged || !report.damage.is_empty() {
+            report.damage = corruption::lines(core).into();
+        }
+        core.clocks.with(|histograms| report.histograms.copy_from(histograms));
+    }
+
+    /// An operator's word that the wall clock is right which this core has not heeded yet.
+    #[must_use]
+    pub fn clock_word(&self, core: &Core) -> Option<u64> {
+        self.clock.word(usize::from(core.id.0))
+    }
+
+    /// This core goes by it, and its report says so.
+    pub fn heed_clock_word(&self, core: &Core, word: u64) {
+        self.clock.heed(usize::from(core.id.0), word);
+    }
+
+    /// Tells every core that the wall clock is right; whether all go by it now. Those that do not yet will.
+    #[must_use]
+    pub fn accept_clock(&self) -> bool {
+        self.clock.say()
+    }
+
+    /// Waits until a page asks a question that is newer than `answered`.
+    pub async fn next_question(&self, core: &Core, answered: u64) -> u64 {
+        self.lag.next_question(usize::from(core.id.0), answered).await
+    }
+
+    /// This core's answer to it.
+    pub fn answer(&self, core: &Core, question: u64, answer: ScrapeResponse) {
+        self.lag.answer(usize::from(core.id.0), question, answer);
+    }
+
+    /// Has every core publish now, and returns the reports with the figures of groups and logs.
+    #[must_use]
+    pub fn refresh(&self) -> (Vec<CoreReport>, Vec<Arc<ScrapeResponse>>) {
+        let answers = self.lag.ask();
+        (self.read(), answers)
+    }
+
+    /// The newest report of each core.
+    #[must_use]
+    pub fn read(&self) -> Vec<CoreReport> {
+        self.cores.iter().map(|c| c.lock().expect("no holder panics").clone()).collect()
+    }
+}
+
+impl CoreReport {
+    fn name_topics(&mut self, core: &Core) {
+        (self.topics_durable, self.topics_relaxed) = (0, 0);
+        self.relaxed.clear();
+        self.settings_ignored = core.catalog().ignored_setting_count();
+        for entry in core.catalog().topics() {
+            if entry.settings.is_relaxed() {
+                self.topics_relaxed += 1;
+                if self.relaxed.len() < RELAXED_NAMED_MAX {
+                    self.relaxed.push(entry.topic.name.clone());
+                }
+            } else {
+                self.topics_durable += 1;
+            }
+        }
+    }
+}
+
+/// CPU time of this thread, user and system.
+fn thread_cpu_nanos() -> u64 {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+    let part = |value: i64| u64::try_from(value).unwrap_or(0);
+    part(time.tv_sec) * 1_000_000_000 + part(time.tv_nsec)
+}

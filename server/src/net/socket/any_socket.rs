@@ -1,0 +1,99 @@
+//! A connection that is encrypted, or not.
+
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::task::{Context, Poll};
+
+use auth::rustls::pki_types::CertificateDer;
+
+use super::{RingSocket, Socket, TlsSocket};
+use crate::runtime::MovingSocket;
+use crate::tls::{ReloadableTls, TlsSession};
+
+/// A connection of either kind.
+#[derive(Debug)]
+pub enum AnySocket {
+    /// Whose bytes are seen by whoever listens in.
+    Plain(RingSocket),
+    /// Whose are not.
+    Tls(TlsSocket),
+}
+
+macro_rules! either {
+    ($self:expr, $socket:ident => $do:expr) => {
+        match $self {
+            AnySocket::Plain($socket) => $do,
+            AnySocket::Tls($socket) => $do,
+        }
+    };
+}
+
+impl AnySocket {
+    /// A connection that came to a port with these keys, or without any.
+    ///
+    /// # Errors
+    /// The configuration's.
+    pub fn accepted(socket: RingSocket, keys: Option<&ReloadableTls>) -> io::Result<AnySocket> {
+        let Some(keys) = keys else { return Ok(AnySocket::Plain(socket)) };
+        Ok(AnySocket::Tls(TlsSocket::new(socket, TlsSession::server(keys.current())?)))
+    }
+
+    /// Waits until both ends have agreed on how it is encrypted: the certificate that the other end showed.
+    ///
+    /// # Errors
+    /// The other end does not fit, or is gone.
+    pub async fn greet(&self) -> io::Result<Option<CertificateDer<'static>>> {
+        match self {
+            AnySocket::Plain(_) => Ok(None),
+            AnySocket::Tls(socket) => socket.greet().await.map(|()| socket.certificate()),
+        }
+    }
+}
+
+impl Socket for AnySocket {
+    type Moving = MovingSocket;
+
+    async fn dial(to: SocketAddr) -> io::Result<AnySocket> {
+        RingSocket::dial(to).await.map(AnySocket::Plain)
+    }
+
+    fn adopt(moving: MovingSocket) -> AnySocket {
+        match moving {
+            MovingSocket { socket, session: None } => AnySocket::Plain(RingSocket::adopt(socket)),
+            moving => AnySocket::Tls(TlsSocket::adopt(moving)),
+        }
+    }
+
+    fn hand_over(&self) -> io::Result<MovingSocket> {
+        match self {
+            AnySocket::Plain(socket) => {
+                socket.hand_over().map(|socket| MovingSocket { socket, session: None })
+            }
+            AnySocket::Tls(socket) => socket.hand_over(),
+        }
+    }
+
+    fn receive(&self, into: &mut [u8]) -> io::Result<usize> {
+        either!(self, socket => socket.receive(into))
+    }
+
+    fn poll_receive(&self, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
+        either!(self, socket => socket.poll_receive(cx, into))
+    }
+
+    fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        either!(self, socket => socket.send(parts))
+    }
+
+    fn poll_send(&self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        either!(self, socket => socket.poll_send(cx, parts))
+    }
+
+    fn stop_receiving(&self) {
+        either!(self, socket => socket.stop_receiving());
+    }
+
+    fn close(&self) {
+        either!(self, socket => socket.close());
+    }
+}

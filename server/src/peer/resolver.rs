@@ -1,0 +1,55 @@
+//! Addresses of host names. Asking for one may take as long as a name server likes to, so a thread of its own waits for it.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::rc::Rc;
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
+use std::time::Duration;
+
+use engine::io::Address;
+use store::runtime::sleep;
+
+/// How often a core looks whether the answer is there. A thread that woke it might do so after its end.
+const LOOK_EVERY: Duration = Duration::from_millis(5);
+
+type LookupResult = io::Result<Vec<SocketAddr>>;
+
+/// Questions that are being asked: one for each name, however often its broker is dialled meanwhile.
+#[derive(Clone, Debug, Default)]
+pub(super) struct HostResolver(Rc<RefCell<BTreeMap<Address, Receiver<LookupResult>>>>);
+
+impl HostResolver {
+    /// The addresses of a host, in the order in which they are to be tried.
+    pub(super) async fn look_up(&self, host: &Address) -> LookupResult {
+        if let Ok(ip) = host.host.parse::<IpAddr>() {
+            return Ok(vec![SocketAddr::new(ip, host.port)]);
+        }
+        loop {
+            let asked = self.0.borrow_mut().remove(host);
+            let answer = match asked {
+                Some(answer) => answer,
+                None => ask(host.clone())?,
+            };
+            match answer.try_recv() {
+                Ok(found) => return found,
+                Err(TryRecvError::Disconnected) => return Err(io::ErrorKind::NotFound.into()),
+                Err(TryRecvError::Empty) => {
+                    self.0.borrow_mut().insert(host.clone(), answer);
+                }
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+}
+
+fn ask(host: Address) -> io::Result<Receiver<LookupResult>> {
+    let (tells, told) = channel();
+    let asks = move || {
+        let found = (host.host.as_str(), host.port).to_socket_addrs().map(Iterator::collect);
+        let _ = tells.send(found);
+    };
+    std::thread::Builder::new().name("host-names".to_owned()).spawn(asks)?;
+    Ok(told)
+}

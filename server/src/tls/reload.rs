@@ -1,0 +1,198 @@
+//! Keys and certificates, read again when their files change: certificates last for days in many houses, and no broker is restarted
+//! for them. Connections that are there keep what they have.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use auth::keys::Identity;
+use auth::own_certificate::{CertificateDefect, check_for_brokers, check_for_clients};
+use auth::rustls::pki_types::UnixTime;
+use auth::rustls::{ClientConfig, ServerConfig};
+use auth::tls::ServerTlsOptions;
+use engine::config::TlsSettings;
+
+use super::files::{self, KeyLoadError};
+
+/// How often the files are looked at.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The peers of a TLS port, which determine how its certificate is checked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TlsPeers {
+    /// Kafka or HTTP clients.
+    Clients,
+    /// Other brokers, which this broker also dials with the same certificate.
+    Brokers,
+}
+
+impl TlsPeers {
+    /// The identities that these peers would reject, each with the reason.
+    fn rejected(self, side: &ServerTlsOptions) -> Vec<(&Identity, CertificateDefect)> {
+        let (identities, now) = (side.identities.iter(), UnixTime::now());
+        match self {
+            TlsPeers::Clients => {
+                identities.filter_map(|own| Some((own, check_for_clients(own, now).err()?))).collect()
+            }
+            // A broker dials with its first identity.
+            TlsPeers::Brokers => identities
+                .take(1)
+                .filter_map(|own| Some((own, check_for_brokers(own, side, now).err()?)))
+                .collect(),
+        }
+    }
+}
+
+/// What new connections are encrypted with.
+#[derive(Debug)]
+pub struct ReloadableTls {
+    settings: TlsSettings,
+    peers: TlsPeers,
+    current: Mutex<files::TlsConfigs>,
+}
+
+impl ReloadableTls {
+    /// Reads the files.
+    ///
+    /// # Errors
+    /// A file is unusable, or other brokers would reject the certificate.
+    pub fn load(settings: &TlsSettings, peers: TlsPeers) -> Result<ReloadableTls, KeyLoadError> {
+        let side = files::read_stores(settings)?;
+        for (_, defect) in peers.rejected(&side) {
+            let error = KeyLoadError::Certificate(files::name(&settings.keys), defect);
+            if peers == TlsPeers::Brokers {
+                return Err(error);
+            }
+            // As in Kafka, one listener's certificate does not keep the other listeners from starting.
+            tracing::warn!(%error, "clients will reject this broker's certificate");
+        }
+        Ok(ReloadableTls { settings: settings.clone(), peers, current: Mutex::new(files::configs(side)?) })
+    }
+
+    /// What the next connection gets.
+    ///
+    /// # Panics
+    /// Never: no holder of the lock panics.
+    #[must_use]
+    pub fn current(&self) -> Arc<ServerConfig> {
+        self.current.lock().expect("no holder panics").server.clone()
+    }
+
+    /// What others of the same authority are dialled with; `None` unless certificates are required.
+    pub(crate) fn dialling(&self) -> Option<Arc<ClientConfig>> {
+        self.current.lock().expect("no holder panics").client.clone()
+    }
+
+    /// The files that it comes from.
+    #[must_use]
+    pub fn sources(&self) -> Vec<String> {
+        files::sources(&self.settings)
+    }
+
+    /// Reads them again. An unreadable file changes nothing. If peers would reject a new certificate, the previous one stays in
+    /// use, but the trust store and the revocation lists are still updated.
+    ///
+    /// # Errors
+    /// One of them is of no use.
+    ///
+    /// # Panics
+    /// Never: no holder of the lock panics.
+    pub fn renew(&self) -> Result<(), KeyLoadError> {
+        let mut side = files::read_stores(&self.settings)?;
+        let previous = self.current.lock().expect("no holder panics").identities.clone();
+        let mut result = Ok(());
+        for (identity, defect) in self.peers.rejected(&side) {
+            let error = KeyLoadError::Certificate(files::name(&self.settings.keys), defect);
+            if previous.iter().any(|old| old.chain == identity.chain) {
+                tracing::warn!(%error, "peers will reject the certificate in use");
+            } else {
+                result = Err(error);
+            }
+        }
+        if result.is_err() {
+            side.identities = previous;
+        }
+        let renewed = files::configs(side)?;
+        *self.current.lock().expect("no holder panics") = renewed;
+        result
+    }
+}
+
+/// Looks whether something has to be read again, and does so.
+pub type ReloadCheck = Box<dyn FnMut() + Send>;
+
+/// Calls `renew` when one of these files has changed.
+pub fn on_change(
+    sources: Vec<String>,
+    renew: impl Fn() -> Result<(), KeyLoadError> + Send + 'static,
+) -> ReloadCheck {
+    let mut seen = stamps(&sources);
+    // A fresh certificate from a CA whose clock is ahead becomes valid without another change to its file.
+    let mut awaits_validity = false;
+    Box::new(move || {
+        let has_changed = std::mem::replace(&mut seen, stamps(&sources)) != seen;
+        if !has_changed && !awaits_validity {
+            return;
+        }
+        let result = renew();
+        awaits_validity = matches!(result, Err(KeyLoadError::Certificate(_, CertificateDefect::NotValidYet)));
+        match result {
+            Ok(()) => tracing::info!(
+                files = sources.join(", "),
+                "reloaded changed key or certificate files for new connections"
+            ),
+            Err(_) if awaits_validity && !has_changed => {}
+            Err(error) => tracing::error!(%error, "reload failed; the previous contents stay in use"),
+        }
+    })
+}
+
+/// Watches files until it is dropped.
+#[derive(Debug)]
+pub struct ReloadThread {
+    ends: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Drop for ReloadThread {
+    fn drop(&mut self) {
+        self.ends.store(true, Ordering::Relaxed);
+        if let Some(thread) = self.thread.take() {
+            thread.thread().unpark();
+            let _ = thread.join();
+        }
+    }
+}
+
+type FileStamp = Option<(u64, i64, i64, u64)>;
+
+fn stamps(sources: &[String]) -> Vec<FileStamp> {
+    // The file itself, behind whatever links: container platforms exchange a link to a folder.
+    let stamp =
+        |path: &String| fs::metadata(path).ok().map(|m| (m.ino(), m.mtime(), m.mtime_nsec(), m.len()));
+    sources.iter().map(stamp).collect()
+}
+
+/// Takes these looks once a second; `None` where there are none.
+///
+/// # Errors
+/// There can be no thread.
+pub fn watch(mut all: Vec<ReloadCheck>) -> io::Result<Option<ReloadThread>> {
+    if all.is_empty() {
+        return Ok(None);
+    }
+    let ends = Arc::new(AtomicBool::new(false));
+    let told = ends.clone();
+    let look = move || {
+        while !told.load(Ordering::Relaxed) {
+            all.iter_mut().for_each(|look| look());
+            std::thread::park_timeout(LOOK_EVERY);
+        }
+    };
+    let thread = std::thread::Builder::new().name("keys".to_owned()).spawn(look)?;
+    Ok(Some(ReloadThread { ends, thread: Some(thread) }))
+}

@@ -1,0 +1,134 @@
+//! A broker that goes leaves nobody without a quorum: where it is needed for a majority, another one votes in its place first.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use perf::load::client::ClientError;
+use uuid::Uuid;
+use wire::{ApiKey, ErrorCode, add_raft_voter, describe_quorum, remove_raft_voter};
+
+use super::execute::{LOOK_EVERY, PlanOutcome, patiently};
+use crate::cli::cluster::{Cluster, refused};
+
+/// What Kafka calls the topic of the metadata, which has one partition.
+const METADATA_TOPIC: &str = "__cluster_metadata";
+
+/// How long a request may take, ms.
+const TIMEOUT_MS: i32 = 30_000;
+
+/// How long all of it may take.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+/// Who leads the quorum tells the others within this that a change of the voters is over: until then they would wait for those before.
+const TOLD_WITHIN: Duration = Duration::from_secs(1);
+
+/// A broker or controller with its directory.
+type Voter = (i32, Uuid);
+
+/// The quorum as its leader knows it.
+struct Quorum {
+    leader: i32,
+    voters: Vec<Voter>,
+    observers: Vec<Voter>,
+}
+
+/// Waits until the cluster can decide without `node`, and has another broker vote if it takes that.
+pub(super) fn hand_over(cluster: &mut Cluster, node: i32, stop: &AtomicBool) -> anyhow::Result<PlanOutcome> {
+    let give_up = Instant::now() + PATIENCE;
+    while !stop.load(Ordering::Relaxed) {
+        if cluster.first().versions().of(ApiKey::DescribeQuorum).is_none() {
+            return Ok(PlanOutcome::Done);
+        }
+        let step = match patiently(cluster, quorum)? {
+            Some(quorum) => next_step(cluster, node, &quorum),
+            None => Err(refused("find the active controller", ErrorCode::LeaderNotAvailable, None)),
+        };
+        match step {
+            Ok(true) => {
+                sleep(TOLD_WITHIN);
+                return Ok(PlanOutcome::Done);
+            }
+            // Another change may be on its way, or a leader on its way out.
+            Err(error) if Instant::now() > give_up => return Err(error.into()),
+            _ => sleep(LOOK_EVERY),
+        }
+    }
+    Ok(PlanOutcome::Stopped)
+}
+
+/// Whether nothing is left to do.
+fn next_step(cluster: &mut Cluster, node: i32, quorum: &Quorum) -> Result<bool, ClientError> {
+    let own = quorum.voters.iter().find(|(voter, _)| *voter == node);
+    // A voter that is out of reach counts against whoever is left.
+    let others =
+        quorum.voters.iter().filter(|(voter, _)| *voter != node && cluster.members.contains_key(voter));
+    let (left, voters) = (others.count(), quorum.voters.len());
+    match own {
+        None => Ok(quorum.leader != node),
+        Some(_) if left > voters / 2 => Ok(true),
+        Some(own) if left > (voters - 1) / 2 => remove(cluster, *own).map(|()| false),
+        Some(_) => add_another(cluster, node, quorum).map(|()| false),
+    }
+}
+
+fn add_another(cluster: &mut Cluster, node: i32, quorum: &Quorum) -> Result<(), ClientError> {
+    let what = format!("add a metadata voter to replace broker {node}");
+    let next =
+        quorum.observers.iter().find(|(other, _)| *other != node && cluster.members.contains_key(other));
+    let Some(&(voter_id, voter_directory_id)) = next else {
+        return Err(refused(what, ErrorCode::BrokerNotAvailable, None));
+    };
+    let cluster_id = cluster.id.clone();
+    let request = add_raft_voter::Request {
+        cluster_id: cluster_id.as_deref(),
+        timeout_ms: TIMEOUT_MS,
+        voter_id,
+        voter_directory_id,
+        ..add_raft_voter::Request::default()
+    };
+    let answer: add_raft_voter::Response<'_> = cluster.first().call(&request)?;
+    told(what, answer.error_code, answer.error_message)
+}
+
+fn remove(cluster: &mut Cluster, (voter_id, voter_directory_id): Voter) -> Result<(), ClientError> {
+    let cluster_id = cluster.id.clone();
+    let request =
+        remove_raft_voter::Request { cluster_id: cluster_id.as_deref(), voter_id, voter_directory_id };
+    let answer: remove_raft_voter::Response<'_> = cluster.first().call(&request)?;
+    told(format!("remove metadata voter {voter_id}"), answer.error_code, answer.error_message)
+}
+
+fn told(
+    what: String,
+    code: ErrorCode,
+    message: Option<std::borrow::Cow<'_, str>>,
+) -> Result<(), ClientError> {
+    if code.is_err() { Err(refused(what, code, message.map(std::borrow::Cow::into_owned))) } else { Ok(()) }
+}
+
+/// As any broker that reaches its leader tells it; `None` where none does.
+fn quorum(cluster: &mut Cluster) -> Result<Option<Quorum>, ClientError> {
+    let partitions = vec![describe_quorum::Partition { partition_index: 0 }];
+    let topics = vec![describe_quorum::Topic { topic_name: METADATA_TOPIC, partitions }];
+    let request = describe_quorum::Request { topics };
+    for node in cluster.nodes() {
+        let asked = cluster.node(node).and_then(|client| client.call(&request));
+        let answer: describe_quorum::Response<'_> = match asked {
+            Err(error) if error.is_connection() => {
+                cluster.forget(node);
+                continue;
+            }
+            answer => answer?,
+        };
+        let told = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        if let Some(told) = told.filter(|told| !told.error_code.is_err()) {
+            let keys = |states: Vec<describe_quorum::ReplicaState>| {
+                states.into_iter().map(|state| (state.replica_id, state.replica_directory_id)).collect()
+            };
+            let (voters, observers) = (keys(told.current_voters), keys(told.observers));
+            return Ok(Some(Quorum { leader: told.leader_id, voters, observers }));
+        }
+    }
+    Ok(None)
+}

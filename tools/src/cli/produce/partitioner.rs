@@ -1,0 +1,74 @@
+//! Which partition a record goes to.
+
+use super::record::Record;
+use crate::cli::cluster::TopicInfo;
+use crate::cli::exit::UsageError;
+
+/// As an option says: let the key choose, whatever the lines say.
+pub(super) const BY_KEY: i32 = -1;
+
+/// The partition of a record: the one that an option names; else the one that its line names; else by key as Kafka's
+/// default partitioner does; else whose turn it is.
+///
+/// # Errors
+/// The line names a partition that the topic does not have.
+pub(super) fn choose(
+    topic: &TopicInfo,
+    option: Option<i32>,
+    record: &Record,
+    turn: usize,
+) -> Result<i32, UsageError> {
+    let count = topic.partitions.len();
+    match (option, record.partition, &record.key) {
+        (Some(partition), _, _) if partition != BY_KEY => Ok(partition),
+        (None, Some(partition), _) if usize::try_from(partition).is_ok_and(|p| p < count) => Ok(partition),
+        (None, Some(partition), _) => {
+            let none = UsageError::no_partition(&topic.name, count, partition);
+            Err(UsageError::new(format!("line {}: {none}; use -p -1 to partition by key", record.line)))
+        }
+        (_, _, Some(key)) => Ok(((murmur2(key) & 0x7FFF_FFFF) as usize % count) as i32),
+        (_, _, None) => Ok((turn % count) as i32),
+    }
+}
+
+/// Kafka's hash of a key (murmur2 with its seed), so that keys go where other clients put them.
+fn murmur2(data: &[u8]) -> u32 {
+    const M: u32 = 0x5bd1_e995;
+    const SEED: u32 = 0x9747_b28c;
+    let mut h = SEED ^ data.len() as u32;
+    let (words, rest) = data.as_chunks::<4>();
+    for word in words {
+        let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
+        k = (k ^ (k >> 24)).wrapping_mul(M);
+        h = h.wrapping_mul(M) ^ k;
+    }
+    for (i, byte) in rest.iter().enumerate().rev() {
+        h ^= u32::from(*byte) << (8 * i);
+    }
+    if !rest.is_empty() {
+        h = h.wrapping_mul(M);
+    }
+    h = (h ^ (h >> 13)).wrapping_mul(M);
+    h ^ (h >> 15)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::murmur2;
+
+    /// The values of Kafka's own test (`UtilsTest.testMurmur2`).
+    #[test]
+    fn keys_hash_as_kafkas_do() {
+        let cases: [(&str, i32); 6] = [
+            ("21", -973_932_308),
+            ("foobar", -790_332_482),
+            ("a-little-bit-long-string", -985_981_536),
+            ("a-little-bit-longer-string", -1_486_304_829),
+            ("lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8", -58_897_971),
+            ("abc", 479_470_107),
+        ];
+        for (key, hash) in cases {
+            assert_eq!(murmur2(key.as_bytes()) as i32, hash, "{key}");
+        }
+    }
+}
