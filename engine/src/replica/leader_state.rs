@@ -356,15 +356,20 @@ impl LeaderState {
                 follower.log_start = follower.log_start.max(follower.announced.0);
             }
             ReplicateResult::Diverged(last, end) => {
-                follower.attempt = follower.attempt.wrapping_add(1);
-                (follower.is_matched, follower.is_probing) = (false, false);
+                let was_pipelined = follower.is_matched;
+                follower.probe_again();
                 // The next probe lets the follower truncate, and checks whether the logs match at that offset.
-                (follower.next, follower.mode) = match common(last, end) {
+                let (next, mode) = match common(last, end) {
                     Some(to) if to >= log_start => (to, ReplicateMode::Truncate),
                     _ => (log_start, ReplicateMode::Reset),
                 };
+                // Batches in flight may have extended the follower's log since this response. Truncating them would look like
+                // the loss of committed records, so only the response to a probe leads to a truncation.
+                if !was_pipelined {
+                    (follower.next, follower.mode) = (next, mode);
+                }
                 // The follower's disk may have lost records that it had acknowledged.
-                follower.durable_end = follower.durable_end.map(|acked| acked.min(follower.next));
+                follower.durable_end = follower.durable_end.map(|acked| acked.min(next));
             }
             ReplicateResult::Refused | ReplicateResult::Ahead(_) => {
                 follower.probe_again();

@@ -103,6 +103,20 @@ fn a_diverged_follower_is_truncated_or_reset() {
 }
 
 #[test]
+fn a_mismatch_among_pipelined_batches_is_confirmed_by_a_probe_before_truncation() {
+    let mut leader = new_leader();
+    probe(&mut leader, 2, 10, 1);
+    leader.advance_log_end(Offset(20), Offset(20));
+    let plan = leader.next_request(NodeId(2)).expect("batches are pending");
+    leader.record_sent(NodeId(2), &plan, Offset(20));
+    for expected in [(ReplicateMode::Append, Offset(20)), (ReplicateMode::Truncate, Offset(15))] {
+        respond(&mut leader, 2, ReplicateResult::Diverged(EPOCH, Offset(15)), Some(15), 2);
+        let plan = leader.next_request(NodeId(2)).expect("a probe is due");
+        assert_eq!(((plan.mode, plan.from), plan.has_batches), (expected, false));
+    }
+}
+
+#[test]
 fn a_stalled_follower_leaves_the_isr_and_rejoins_after_catching_up() {
     let mut leader = new_leader();
     probe(&mut leader, 2, 10, 1);
