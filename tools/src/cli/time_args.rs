@@ -15,7 +15,7 @@ pub(super) struct TimestampArg(pub(super) i64);
 
 /// A stretch of time: `90s`, `2h`, `1h30m`, `7d`, or ISO 8601 as Kafka's tools want it, `PT1H30M`, `P7D`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct DurationArg(pub(super) Duration);
+pub(super) struct TimeAgoArg(pub(super) Duration);
 
 impl FromStr for TimestampArg {
     type Err = String;
@@ -77,26 +77,26 @@ fn since_epoch(digits: &str) -> Result<i64, String> {
     }
 }
 
-impl DurationArg {
+impl TimeAgoArg {
     /// So long ago, in ms since the epoch.
     pub(super) fn before_now(self) -> i64 {
         wall_ms().saturating_sub(i64::try_from(self.0.as_millis()).unwrap_or(i64::MAX)).max(0)
     }
 }
 
-impl FromStr for DurationArg {
+impl FromStr for TimeAgoArg {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<DurationArg, String> {
+    fn from_str(text: &str) -> Result<TimeAgoArg, String> {
         let seconds = match text.strip_prefix(['P', 'p']) {
             Some(iso) => iso_seconds(&iso.to_ascii_uppercase()),
             // A number alone, and words as the lab has them.
             None => match text.parse::<DurationArg>() {
-                Ok(span) => return Ok(DurationArg(span.0)),
+                Ok(span) => return Ok(TimeAgoArg(span.0)),
                 Err(_) => human_seconds(text),
             },
         };
-        seconds.and_then(|s| Duration::try_from_secs_f64(s).ok()).map(DurationArg).ok_or_else(|| {
+        seconds.and_then(|s| Duration::try_from_secs_f64(s).ok()).map(TimeAgoArg).ok_or_else(|| {
             format!("{text:?} is not a valid duration; examples: 90s, 2h, 1h30m, 7d, PT1H30M, P7D")
         })
     }
@@ -190,10 +190,10 @@ mod tests {
             ("pt5m", 300),
         ];
         for (text, seconds) in cases {
-            assert_eq!(text.parse(), Ok(DurationArg(Duration::from_secs(seconds))), "{text}");
+            assert_eq!(text.parse(), Ok(TimeAgoArg(Duration::from_secs(seconds))), "{text}");
         }
         for bad in ["", "P", "PT", "P1Y", "PT-5M", "1 fortnight", "1h30", "-1d", "d"] {
-            assert!(bad.parse::<DurationArg>().is_err(), "{bad}");
+            assert!(bad.parse::<TimeAgoArg>().is_err(), "{bad}");
         }
     }
 }

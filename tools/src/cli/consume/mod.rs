@@ -24,9 +24,9 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 
-use self::begin::{StartOffset, place};
 use self::member::Member;
 use self::reader::{Cursor, Reader};
+use self::start_offset::{StartOffset, place};
 use super::cluster::{Cluster, NamedPartition};
 use super::connect::ConnectionArgs;
 use super::exit::{INTERRUPTED, UsageError};

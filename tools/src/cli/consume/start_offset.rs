@@ -7,7 +7,7 @@ use wire::list_offsets::{EARLIEST, LATEST};
 
 use super::reader::Cursor;
 use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo};
-use crate::cli::time_args::{DurationArg, TimestampArg};
+use crate::cli::time_args::{TimeAgoArg, TimestampArg};
 
 /// Where to begin, in each partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,7 +20,7 @@ pub(super) enum StartOffset {
     /// The last so many.
     Last(i64),
     Time(TimestampArg),
-    Ago(DurationArg),
+    Ago(TimeAgoArg),
 }
 
 impl FromStr for StartOffset {
@@ -111,7 +111,7 @@ mod tests {
             ("s@1700000000000", StartOffset::Time(TimestampArg(1_700_000_000_000))),
             ("@1700000000", StartOffset::Time(TimestampArg(1_700_000_000_000))),
             ("@1970-01-02", StartOffset::Time(TimestampArg(86_400_000))),
-            ("@-2h", StartOffset::Ago(DurationArg(Duration::from_secs(7_200)))),
+            ("@-2h", StartOffset::Ago(TimeAgoArg(Duration::from_secs(7_200)))),
         ];
         for (text, from) in cases {
             assert_eq!(text.parse(), Ok(from), "{text}");

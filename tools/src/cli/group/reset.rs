@@ -16,7 +16,7 @@ use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused, until_rea
 use crate::cli::exit::UsageError;
 use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::table;
-use crate::cli::time_args::{DurationArg, TimestampArg};
+use crate::cli::time_args::{TimeAgoArg, TimestampArg};
 
 /// `ringlog group reset-offsets`
 #[derive(Args, Clone, Debug)]
@@ -53,7 +53,7 @@ pub(super) struct ResetArgs {
     to_datetime: Option<TimestampArg>,
     /// Reset to the first record that is at most this old, such as 2h, PT1H30M or P7D
     #[arg(long, group = "to", value_name = "DURATION")]
-    by_duration: Option<DurationArg>,
+    by_duration: Option<TimeAgoArg>,
     /// Move the committed offset forward by N, or backward if N is negative
     #[arg(long, group = "to", value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
@@ -140,7 +140,7 @@ fn plan(
     let topics: Vec<TopicInfo> = cluster.existing(&names)?;
     let starts = cluster.offsets(&topics, &list, EARLIEST)?;
     let ends = cluster.offsets(&topics, &list, LATEST)?;
-    let since = args.to_datetime.map(|moment| moment.0).or(args.by_duration.map(DurationArg::before_now));
+    let since = args.to_datetime.map(|moment| moment.0).or(args.by_duration.map(TimeAgoArg::before_now));
     let timed = since.map(|ms| cluster.offsets(&topics, &list, ms)).transpose()?;
     let mut steps = Vec::with_capacity(list.len());
     for place in list {

@@ -10,7 +10,7 @@ use crate::cli::cluster::{Cluster, NamedPartition};
 use crate::cli::names::Topics;
 use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::table;
-use crate::cli::time_args::{DurationArg, TimestampArg};
+use crate::cli::time_args::{TimeAgoArg, TimestampArg};
 
 /// `ringlog topic offsets`
 #[derive(Args, Clone, Debug)]
@@ -34,7 +34,7 @@ enum OffsetQuery {
     /// One of the constants of [`wire::list_offsets`].
     Mark(i64),
     Time(TimestampArg),
-    Ago(DurationArg),
+    Ago(TimeAgoArg),
 }
 
 impl FromStr for OffsetQuery {
@@ -102,7 +102,7 @@ mod tests {
             ("max-timestamp", OffsetQuery::Mark(MAX_TIMESTAMP)),
             ("1700000000", OffsetQuery::Time(TimestampArg(1_700_000_000_000))),
             ("@1970-01-02", OffsetQuery::Time(TimestampArg(86_400_000))),
-            ("-1h", OffsetQuery::Ago(DurationArg(Duration::from_secs(3_600)))),
+            ("-1h", OffsetQuery::Ago(TimeAgoArg(Duration::from_secs(3_600)))),
         ];
         for (text, when) in cases {
             assert_eq!(text.parse(), Ok(when), "{text}");
