@@ -54,7 +54,8 @@ class Service:
                 self.partitions = self.partitions | change if line["what"] == "given" else self.partitions - change
                 held = ", ".join(map(str, sorted(self.partitions))) or "none"
                 if change:
-                    tell(f"{self.name} is {line['what']} {', '.join(map(str, sorted(change)))}: has {held}")
+                    verb = "gains" if line["what"] == "given" else "releases"
+                    tell(f"{self.name} {verb} {', '.join(map(str, sorted(change)))}: has {held}")
             self.lines.append(line)
 
     def of(self, what):
@@ -132,13 +133,13 @@ def story(brokers):
     pay2 = Service("payment", "payment-2", brokers)
     until("the payments are shared", lambda: len(pay2.of("committed")) >= ORDERS // 10)
     assert not pay1.partitions & pay2.partitions, "a partition has two owners"
-    show("who reads what, and how far", "group", "describe", "payments", "-b", brokers)
+    show("assignments and committed offsets", "group", "describe", "payments", "-b", brokers)
 
-    tell(f"payment-1 is killed after {len(pay1.of('committed'))} commits: no goodbye, no last commit")
+    tell(f"payment-1 is killed after {len(pay1.of('committed'))} commits, without leaving the group")
     pay1.end(signal.SIGKILL)
     killed = time.monotonic()
     until("orders wait", lambda: time.monotonic() - killed > 3)
-    show("nobody reads for payment-1 yet, so its orders wait", "group", "describe", "payments", "-b", brokers)
+    show("lag grows until the session of payment-1 expires", "group", "describe", "payments", "-b", brokers)
     until("payment-2 has taken over", lambda: len(pay2.partitions) == PARTITIONS)
     tell(f"payment-2 took over after {time.monotonic() - killed:.1f} s, the session timeout, from the last commit of each partition")
 
@@ -147,13 +148,13 @@ def story(brokers):
     until("every payment is committed", lambda: committed(pay1, pay2) == ORDERS)
     until("every mail is committed", lambda: committed(mail) == ORDERS)
 
-    tell("analytics comes late and reads everything from the start")
+    tell("analytics starts and reads the topic from the beginning")
     late = Service("analytics", "analytics-1", brokers, ORDERS)
     late.process.wait(PATIENCE)
     late.reader.join()
     for service in (pay2, mail):
         service.end()
-    show("what each group has left behind", "group", "list", "-b", brokers)
+    show("the groups remain after their members leave", "group", "list", "-b", brokers)
     return order, pay1, pay2, mail, late
 
 

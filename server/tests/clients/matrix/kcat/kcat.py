@@ -197,7 +197,7 @@ def rebalance():
     again = sum(times[value] > 1 for member in members for value in member.again)
     cell.same("records seen again after their commit", again, 0)
     cell.same("committed at last", sum(committed.offsets().values()), cell.FLOWING)
-    return "kcat commits on its own: what was committed is asked of the broker"
+    return "kcat commits automatically, so the offsets are fetched from the broker"
 
 
 def static():
@@ -250,7 +250,7 @@ def shapes():
     got = read(topic, 0, "-o", "beginning", form="%K %S %k %h\n")
     headers = b"twice=one,twice=two,empty="
     cell.same("sizes", got, [b"5 921600 large ", b"5 0 empty ", b"9 -1 tombstone ", b"-1 1  " + headers])
-    return "of the 900 KiB record only the size is looked at"
+    return "only the size of the 900 KiB record is checked"
 
 
 def transactions():

@@ -244,10 +244,10 @@ async function restart () {
 
 await cell.main('kafkajs', cell.versionOf('kafkajs'), {
   codecs,
-  assign: cell.lacks('the client reads through groups alone'),
+  assign: cell.lacks('the client can consume only in a group'),
   group,
   rebalance,
-  'new-group': cell.lacks('the client speaks the classic protocol alone'),
+  'new-group': cell.lacks('the client supports only the classic protocol'),
   static: cell.lacks('the client has no group.instance.id'),
   time,
   topics,

@@ -236,7 +236,7 @@ async function shapes () {
   }
   const told = [...got[4].headers].map(([name, value]) => [text(name), Buffer.from(value)])
   cell.same('headers', told, pairs.map(([name, value]) => [name, Buffer.from(value)]))
-  return 'headers are a Map here: no name twice'
+  return 'headers are a Map, so duplicate names are not tested'
 }
 
 async function transactions () {
@@ -275,7 +275,7 @@ async function transactions () {
     const messages = await taken(topic, wanted.length, null, { isolationLevel: FetchIsolationLevels[level] })
     cell.same(level, cell.sorted(messages), wanted)
   }
-  return 'one abort for each id: of two in one fetch its consumer shows the first as committed; a second producer of an id needs ' +
+  return 'one abort for each id: with two in one fetch, its consumer treats the first as committed; a second producer of an id needs ' +
     'producerId and producerEpoch -1; both with Apache Kafka too'
 }
 

@@ -334,5 +334,5 @@ SCENARIOS = {
     "restart": restart,
 }
 running = {name: lambda scenario=scenario: asyncio.run(scenario()) for name, scenario in SCENARIOS.items()}
-running["new-group"] = cell.lacks("the client speaks the classic protocol alone")
+running["new-group"] = cell.lacks("the client supports only the classic protocol")
 cell.main("aiokafka", aiokafka.__version__, running)

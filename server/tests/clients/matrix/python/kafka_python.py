@@ -302,7 +302,7 @@ cell.main(
         "assign": assign,
         "group": group,
         "rebalance": rebalance,
-        "new-group": cell.lacks("the client speaks the classic protocol alone"),
+        "new-group": cell.lacks("the client supports only the classic protocol"),
         "static": static,
         "time": by_time,
         "topics": topics,

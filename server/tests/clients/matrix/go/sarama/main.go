@@ -638,7 +638,7 @@ func main() {
 		"assign":         cell.Plain(assign),
 		"group":          cell.Plain(group),
 		"rebalance":      cell.Plain(rebalance),
-		"new-group":      cell.Lacks("the client speaks the classic protocol alone"),
+		"new-group":      cell.Lacks("the client supports only the classic protocol"),
 		"static":         cell.Plain(static),
 		"time":           cell.Plain(byTime),
 		"topics":         cell.Plain(topics),

@@ -526,7 +526,7 @@ func restart() (string, error) {
 	}
 	slices.Sort(seen)
 	err = cell.Same("records", slices.Compact(seen), cell.Numbers(300))
-	return "the client has no idempotent producer: a record may be there twice", err
+	return "the client has no idempotent producer: duplicates are possible", err
 }
 
 func main() {
@@ -535,7 +535,7 @@ func main() {
 		"assign":         cell.Plain(assign),
 		"group":          cell.Plain(group),
 		"rebalance":      cell.Plain(rebalance),
-		"new-group":      cell.Lacks("the client speaks the classic protocol alone"),
+		"new-group":      cell.Lacks("the client supports only the classic protocol"),
 		"static":         cell.Lacks("the client has no group.instance.id"),
 		"time":           cell.Plain(byTime),
 		"topics":         cell.Plain(topics),
