@@ -129,7 +129,8 @@ fn is_candidate(state: &PartitionState, node: NodeId) -> bool {
 }
 
 /// The best of `logs`, which are in assignment order. Another replica replaces the best candidate only if every
-/// candidate may have lost records and that replica's log contains the candidate's.
+/// candidate may have lost records and that replica's log contains the candidate's. `has_trusted` says whether some
+/// candidate is known to have every committed record.
 fn choose(
     state: &PartitionState,
     logs: &[(NodeId, LogReport)],

@@ -119,7 +119,8 @@ fn fence_previous_incarnation(
     }
 }
 
-/// The state in which `node` cannot become the leader until its log has been checked.
+/// The partition's leader and ISR after `node` has restarted. That broker cannot become the leader until its log has
+/// been checked.
 fn state_after_restart(
     image: &Image,
     old: &PartitionState,
@@ -190,8 +191,8 @@ pub fn fence_records(
     fencing_batch(moved, node, session)
 }
 
-/// Whether `records` is the last batch from [`fence_records`]. The caller must stop after it. Another call would fence
-/// the broker again if it has reconnected and registered the same incarnation in the meantime.
+/// Whether `records` is the last batch from [`fence_records`]. The caller must stop after that batch. Another call
+/// would fence the broker again if it has reconnected and registered the same incarnation in the meantime.
 #[must_use]
 pub fn completes_fencing(records: &[MetadataRecord]) -> bool {
     matches!(records.last(), None | Some(MetadataRecord::BrokerSession { .. }))
@@ -216,7 +217,8 @@ pub fn unwritable_leader_records(
     changes.take(PARTITIONS_AT_ONCE).collect()
 }
 
-/// Takes one batch from `moved`. If it is the last batch, appends the record that fences the broker.
+/// Takes one batch from `moved`, the partition changes that fencing `node` requires. If it is the last batch, appends
+/// the record that fences the broker.
 fn fencing_batch(
     moved: impl Iterator<Item = MetadataRecord>,
     node: NodeId,

@@ -5,7 +5,7 @@ use super::membership::next_state;
 use crate::base::{LeaderEpoch, NodeId, PartitionKey};
 use crate::metadata::{Image, MetadataRecord};
 
-/// A corrupt replica and the replica that it wants to be rebuilt from.
+/// A corrupt replica and the intact replica that is the source of its rebuild.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplicaRebuild {
     /// The partition.

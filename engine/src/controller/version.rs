@@ -20,8 +20,8 @@ pub(super) fn has_elr(image: &Image) -> bool {
     metadata_version(image) >= ELR_LEVEL.into()
 }
 
-/// The record that raises the metadata version to `level`, if it is lower. [`required_upgrade`] checks that all brokers
-/// support it.
+/// The record that raises the metadata version to `level`, if the current version is lower. [`required_upgrade`] checks
+/// that all brokers support `level`.
 #[must_use]
 pub fn upgrade_record(image: &Image, level: u8) -> Option<MetadataRecord> {
     let level = u16::from(level);

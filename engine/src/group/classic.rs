@@ -153,7 +153,7 @@ impl Group {
         if self.members.contains_key(&who.member) { Ok(()) } else { Err(GroupError::UnknownMemberId) }
     }
 
-    /// Whether every member, apart from `leaving_out`, and these protocols have one in common.
+    /// Whether `protocol_type` matches the group's, and every member supports at least one common entry of `protocols`.
     pub(super) fn agrees(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if protocol_type.is_empty() || protocols.is_empty() {
             return false;

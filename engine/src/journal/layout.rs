@@ -118,8 +118,8 @@ pub fn may_belong_to_core(incarnation: u64, core: u16) -> bool {
 }
 
 impl FileHeader {
-    /// Creates the header for a new use of a file. Frames up to `flush_mark` have been flushed. Those between it and
-    /// `first_sequence` were written and acknowledged without a flush.
+    /// Creates the header for a new use of a file. Frames up to `flush_mark` have been flushed. Those between
+    /// `flush_mark` and `first_sequence` were written and acknowledged without a flush.
     ///
     /// # Panics
     /// If the flush mark is not below the first frame.

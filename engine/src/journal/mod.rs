@@ -1,8 +1,9 @@
 //! The journal: a per-core write-ahead log that stores records before they are acknowledged.
 //!
 //! A commit combines the appends of all partitions of a core into one frame, which needs one aligned write and one
-//! flush. A frame is durable once a completed flush covers it and all earlier frames of the core. The full blocks of a
-//! large batch may be written directly to its segment as an extent. The frame is then durable only once the extent is.
+//! flush. A frame is durable once a completed flush covers that frame and all earlier frames of the core. The full
+//! blocks of a large batch may be written directly to its segment as an extent. The frame is then durable only once the
+//! extent is.
 //!
 //! Frames have consecutive sequence numbers. A file gets a new incarnation number each time it is reused, so stale
 //! frames are never mistaken for current data.

@@ -117,7 +117,8 @@ impl JournalRing {
         self.pinned = None;
     }
 
-    /// Records the write position at the start of a checkpoint. The next trim counts the frames before it as covered.
+    /// Records the write position at the start of a checkpoint. The next trim counts the frames before that position as
+    /// covered.
     pub fn mark_checkpoint_start(&mut self) {
         self.mark = self.active.map(|used| (used.file.number, used.end));
     }
@@ -177,8 +178,8 @@ impl JournalRing {
         self.deletable.extend(self.active.take().map(|used| used.file));
     }
 
-    /// Whether a checkpoint of the frames up to `durable` would make a failed file deletable. That requires the file's
-    /// last frames to have been rewritten to another file and acknowledged.
+    /// Whether a checkpoint of the frames up to sequence number `durable` would make a failed file deletable. That
+    /// requires the file's last frames to have been rewritten to another file and acknowledged.
     #[must_use]
     pub fn would_release_failed(&self, durable: u64) -> bool {
         self.failed.iter().any(|used| used.last_sequence <= durable)
@@ -189,7 +190,8 @@ impl JournalRing {
         std::mem::take(&mut self.deletable)
     }
 
-    /// Frees every sealed file whose frames are all at or below `covered`.
+    /// Frees every sealed file whose frames are all at or below `covered`, the sequence number of the last checkpointed
+    /// frame.
     pub fn trim(&mut self, covered: u64) {
         self.covered = self.covered.max(covered);
         if let (Some(active), Some((number, end))) = (&mut self.active, self.mark.take())

@@ -22,7 +22,7 @@ pub struct ClientSecurity {
 }
 
 impl ClientSecurity {
-    /// Creates the state with no keys or usage. `secret` must be unpredictable.
+    /// Creates the client security state with no token keys or quota usage. `secret` must be unpredictable.
     #[must_use]
     pub fn new(secret: Uuid) -> ClientSecurity {
         ClientSecurity { secret, ..ClientSecurity::default() }

@@ -28,7 +28,7 @@ impl DirectoryStatus {
         self.read_only.load(Ordering::Relaxed)
     }
 
-    /// Records whether the file system is read-only. Returns `true` if the state changed.
+    /// Records whether the file system is read-only. Returns `true` if the read-only flag changed.
     pub fn set_read_only(&self, read_only: bool) -> bool {
         self.read_only.swap(read_only, Ordering::Relaxed) != read_only
     }

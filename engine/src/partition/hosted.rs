@@ -67,7 +67,7 @@ pub(crate) struct Partition<D: Disk> {
     /// The number of failed segment flushes.
     pub(crate) flush_failures: u64,
     /// After a failed flush, the data read back differed from the data written. Only the journal still has those
-    /// records, and a restart restores them from it.
+    /// records, and a restart restores them from the journal.
     pub(crate) writes_lost: bool,
     /// Recovery found journal corruption that affects this partition. Reads are served and appends are rejected.
     pub(crate) quarantined: bool,
@@ -150,7 +150,8 @@ pub(crate) enum QuiesceState {
     /// The partition operates normally.
     #[default]
     None,
-    /// A quiesce is waiting for the task that holds the closed segments. Compaction yields to it.
+    /// A quiesce is waiting for the task that holds the closed segments. Compaction stops early so that the quiesce can
+    /// proceed.
     Requested,
     /// Appends and changes of the log start offset wait until the partition resumes.
     Quiesced {
@@ -290,7 +291,8 @@ impl<D: Disk> Partition<D> {
         self.check();
     }
 
-    /// Returns the state to checkpoint. It covers only the records in the segment files and the partial last block.
+    /// Returns the partition snapshot that a checkpoint stores. The snapshot covers only the records in the segment
+    /// files and the partial last block.
     pub(crate) fn to_state(&self) -> PartitionState {
         self.check();
         let end = self.written.end();
@@ -312,8 +314,9 @@ impl<D: Disk> Partition<D> {
         PartitionState {
             key: self.key,
             generation: self.generation,
-            // DeleteRecords can raise the log start above the written offset. Capping it loses nothing: its journal
-            // entry follows those of the deleted records, so no checkpoint covers it before they are written.
+            // DeleteRecords can raise the log start above the written offset. Capping the log start loses nothing: the
+            // log start entry follows the deleted records in the journal, so no checkpoint covers that entry before
+            // those records are written to segments.
             log_start: self.offsets.log_start().min(end),
             segments: self.written.clone(),
             open,

@@ -31,7 +31,7 @@ impl<C> InFlightBatches<C> {
     /// Adds a batch whose write is starting. `durable` is the log's durable offset.
     ///
     /// Earlier batches may have been submitted without being tracked. A batch that would leave a gap is ignored, and so
-    /// are its successors until it is durable.
+    /// are its successors until the ignored batch is durable.
     pub(crate) fn push(&mut self, durable: Offset, batch: InFlightBatch<C>) {
         if batch.base_offset == self.end().unwrap_or(durable) {
             self.0.push_back(batch);

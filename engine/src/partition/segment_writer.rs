@@ -21,11 +21,11 @@ pub(crate) struct ActiveSegment<D: Disk> {
     pub(crate) opened: bool,
     /// The file size that preallocation has requested, in bytes.
     pub(crate) allocated: u64,
-    /// The file size that is known to be allocated, in bytes. Extents must lie below it.
+    /// The file size that is known to be allocated, in bytes. Extents must lie below this size.
     pub(crate) reserved: u64,
     /// The length of the file's prefix that held flushed data before this segment. It is overwritten in place.
     pub(crate) recycled_bytes: u64,
-    /// The segment's directory entries are durable, so an extent may refer to it.
+    /// The segment's directory entries are durable, so an extent may refer to the segment.
     pub(crate) directory_synced: bool,
     /// The number of bytes, in full blocks, that a successful flush covers.
     pub(crate) flushed: u64,

@@ -63,7 +63,7 @@ impl PartitionState {
         }
     }
 
-    /// Whether the state may only be loaded by a release that supports transactions.
+    /// Whether this partition snapshot may only be loaded by a release that supports transactions.
     #[must_use]
     pub fn has_transactions(&self) -> bool {
         self.producers.is_of_version_2() || !self.aborted.is_empty() || !self.index.aborted.is_empty()

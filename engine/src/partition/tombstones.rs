@@ -18,7 +18,7 @@ use crate::base::{LeaderEpoch, Offset};
 pub(crate) struct TombstoneGuard {
     /// The log has every tombstone and marker from this offset on.
     complete_from: Offset,
-    /// The lowest log end of all followers, while this broker leads under that epoch.
+    /// A leader epoch and the lowest log end offset of all followers. Valid only while this broker leads in that epoch.
     replicated: (LeaderEpoch, Offset),
     /// The whole log was copied from the leader of this epoch.
     source: Option<LeaderEpoch>,

@@ -69,7 +69,7 @@ pub struct SendWindow {
 }
 
 impl SendWindow {
-    /// Resets the state for a new connection whose receiver advertised a window of `bytes`.
+    /// Resets the send window for a new connection whose receiver advertised a window of `bytes`.
     pub fn open(&mut self, bytes: u32) {
         *self = SendWindow {
             bytes_max: bytes as usize,

@@ -5,8 +5,9 @@
 //! leader that lacks committed entries. Every voter without a leader broadcasts its log end in pre-vote requests, so
 //! the restarted voter waits for those and supports only the most complete log.
 //!
-//! If some voters stay silent, it first fetches the committed metadata of the voter it would side with. When that voter
-//! proves a rollback, the restriction stays. Otherwise it ends after [`SILENT_VOTER_WAIT`].
+//! If some voters stay silent, the restarted voter first fetches the committed metadata of the voter that it would
+//! support. If that voter proves a rollback, the restriction stays. Otherwise the restriction ends after
+//! [`SILENT_VOTER_WAIT`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,8 +20,8 @@ use crate::metadata::{Position, ReplicaKey, VoterSet};
 /// Time for a running voter to reconnect and to request votes twice.
 const SILENT_VOTER_WAIT: Duration = ELECTION_TIMEOUT_MAX.saturating_mul(3);
 
-/// Above the number of elections that a rollback is likely to hide, and far below the gap that a quorum recovery
-/// leaves.
+/// The minimum number of terms to skip. It is above the number of elections that a rollback is likely to hide, and far
+/// below the gap that a quorum recovery leaves.
 const SKIPPED_TERMS_MIN: u64 = 64;
 
 /// The restarted voter at the moment a message arrives.
@@ -49,11 +50,12 @@ impl ElectionGate {
         self.fetched_from.insert(from);
     }
 
-    /// How many terms a leaderless voter must skip now. This happens once, while it waits for silent voters.
+    /// How many terms a leaderless voter must skip now. This happens once, while it waits for voters that have not
+    /// reported their log ends.
     ///
-    /// After an undetected rollback, they may hold entries of terms that this voter forgot. Reusing such a term would
-    /// give different entries the same position, and hide the divergence. The count is random because the forgotten
-    /// history may have skipped too.
+    /// After an undetected rollback, those voters may hold entries of terms that this voter forgot. Reusing such a term
+    /// would give different entries the same position, and hide the divergence. The count is random because the
+    /// forgotten history may have skipped too.
     pub fn terms_to_skip(&mut self, own: &RestartedVoter, now: Instant, random: u8) -> Option<u64> {
         let is_due = !self.has_skipped_terms
             && !own.is_rolled_back

@@ -331,8 +331,8 @@ impl RaftMachine {
         self.raw.step(message).map_err(|_| RaftMessageError::UnknownVoter { from })
     }
 
-    /// Resends entries to a follower that has lost some it had acknowledged. The crate would ignore its rejections as
-    /// stale.
+    /// Resends entries to a follower that has lost some it had acknowledged. The `raft` crate would ignore the
+    /// follower's rejections as stale.
     fn rewind_follower(&mut self, follower: VoterId, end: u64) {
         let raft = &mut self.raw.raft;
         if let Some(progress) = raft.mut_prs().get_mut(follower.0).filter(|progress| progress.matched > end) {

@@ -263,7 +263,7 @@ impl<D: Disk> Voter<D> {
     /// Proposes `records` as one atomic entry and returns its position. They are committed once [`Voter::image`]
     /// reaches that index in the same term. A different term at that index means that they were discarded.
     ///
-    /// A voter set record must be proposed on its own, and is passed to [`Voter::apply_voter_change`].
+    /// A voter set record must be proposed on its own, and is passed to [`Voter::change_voters`].
     ///
     /// # Errors
     /// The records conflict with earlier entries or are too large, or this voter is not the leader. Nothing is

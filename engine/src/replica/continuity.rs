@@ -12,7 +12,7 @@ pub enum Continuity {
     /// Restarts its log at this offset and appends the batches there. The leader's log starts inside the first batch,
     /// and batches are stored whole.
     RestartAt(Offset),
-    /// Discards its log and asks for the leader's from the start.
+    /// Discards its log and asks for the leader's log from the start.
     Rebuild,
 }
 

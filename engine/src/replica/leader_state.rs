@@ -37,7 +37,7 @@ pub struct ReplicatePlan {
 /// Committed records that a follower has and the leader lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MissingRecords {
-    /// The follower that has them.
+    /// The follower that has the records.
     pub follower: NodeId,
     /// Where the two logs diverge.
     pub from: Offset,
@@ -208,14 +208,15 @@ impl LeaderState {
         self.missing.filter(|_| !std::mem::replace(&mut self.is_reporting, true))
     }
 
-    /// The report did not end this leadership. A resignation is retried while its follower is a replica.
+    /// Records that the report of missing records has finished and this broker is still the leader. A resignation is
+    /// retried as long as the follower that has those records remains a replica.
     pub fn missing_records_handled(&mut self) {
         let is_replica = |node| self.followers.iter().any(|f| f.node == node);
         self.missing = self.missing.filter(|missing| !missing.is_overwritten && is_replica(missing.follower));
         self.is_reporting = false;
     }
 
-    /// A leader that must resign neither commits records nor changes the ISR.
+    /// Whether this leader must resign. A leader that must resign neither commits records nor changes the ISR.
     fn must_resign(&self) -> bool {
         self.missing.is_some_and(|missing| !missing.is_overwritten)
     }

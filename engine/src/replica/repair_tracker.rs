@@ -19,7 +19,7 @@ struct PartitionRepair {
     missing_on: BTreeSet<(Offset, NodeId)>,
 }
 
-/// How far the rebuild of a replica has come.
+/// The stage of a replica rebuild.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum RebuildStage {
     /// Replication cannot continue until the leader has verified its log.
@@ -97,7 +97,8 @@ impl RepairTracker {
         }
     }
 
-    /// Uses up the verification of the leader of `epoch`. If there is none, returns false and starts waiting for one.
+    /// Consumes the confirmation that the leader of `epoch` has an intact log. If there is none, returns false and
+    /// starts waiting for one.
     pub(crate) fn take_verification(&mut self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
         let is_intact = self.rebuilds.get(&key) == Some(&(epoch, RebuildStage::LeaderIntact));
         if is_intact {
@@ -126,13 +127,14 @@ impl RepairTracker {
         self.corrupt.remove(&key);
     }
 
-    /// Whether to refuse the leader of `epoch`, which would add this replica to the ISR for records that
-    /// it is about to discard.
+    /// Whether to refuse the leader of `epoch`, which would add this replica to the ISR for records that the replica is
+    /// about to discard.
     pub(crate) fn refuses_replication(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
         matches!(self.rebuilds.get(&key), Some((from, RebuildStage::Discarding)) if epoch >= *from)
     }
 
-    /// Returns false if the same check is running, or too many others. The peer repeats its request.
+    /// Registers a log verification for `peer`. Returns false if the same verification, or too many others, are
+    /// running. The peer then repeats its request.
     pub(crate) fn begin_verification(&mut self, key: PartitionKey, peer: NodeId) -> bool {
         self.verifying.len() < VERIFICATIONS_MAX && self.verifying.insert((key, peer))
     }

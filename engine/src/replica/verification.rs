@@ -22,7 +22,7 @@ pub struct VerifyLogRequest {
     pub high_watermark: Offset,
 }
 
-/// What a peer's replica can do for a corrupt one.
+/// Whether a peer's replica can be the source for repairing or rebuilding a corrupt replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogCondition {
     /// The peer is in the ISR, and every batch on its disk passed its checks.
@@ -38,7 +38,7 @@ pub enum LogCondition {
 pub struct VerifyLogResponse {
     /// The request that this responds to.
     pub request: VerifyLogRequest,
-    /// What the peer found.
+    /// The condition of the peer's replica.
     pub condition: LogCondition,
 }
 

@@ -134,7 +134,7 @@ impl Transaction {
         })
     }
 
-    /// Returns the state that follows once all markers are written.
+    /// Returns the transaction metadata that follows once all markers are written.
     pub(super) fn completed(&self, now_ms: i64) -> Transaction {
         let state = if self.state == TxnState::PrepareCommit {
             TxnState::CompleteCommit

@@ -102,7 +102,7 @@ pub(super) fn init_producer_id(
     Ok(Transition::Update(next))
 }
 
-/// Returns the state that aborts an open transaction and fences its producer by bumping the epoch.
+/// Returns the transaction metadata that aborts an open transaction and fences its producer by bumping the epoch.
 pub(super) fn abort_and_fence(old: &Transaction, txn_version: i16, now_ms: i64) -> Transaction {
     Transaction {
         producer_epoch: old.producer_epoch.saturating_add(1),

@@ -1,7 +1,8 @@
 //! The region from which glommio gives buffers for transfers: the pool of a core that has its rings.
 //!
 //! It allocates the region and registers it in one go, and tells neither where it lies nor whether the kernel took it. Its liburing
-//! registers by one function, which the linker puts ours in place of, as in `ring::guest`. That is also the last moment for large pages.
+//! registers by one function, which the linker replaces with our wrapper, as in `ring::glommio_bridge`. That is also
+//! the last moment for large pages.
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_uint, c_void};

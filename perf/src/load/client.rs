@@ -177,7 +177,7 @@ impl Client {
     /// Connects, asks what the broker speaks, and logs in.
     ///
     /// # Errors
-    /// No connection, or [`ClientError::ConnectionConfig`].
+    /// The connection failed, or TLS or authentication failed ([`ClientError::Access`]).
     pub fn connect(address: &str, access: &ConnectionConfig) -> Result<Client, ClientError> {
         let mut client = Client {
             stream: open(address, access)?,

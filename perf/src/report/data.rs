@@ -1,4 +1,4 @@
-//! The facts of a run that [`Document`](super::json::Document) is made of: settings, machine, broker, and the words for them.
+//! The settings, machine and broker details in a [`RunReport`](super::json::RunReport), and their display text.
 
 use serde::{Deserialize, Serialize};
 

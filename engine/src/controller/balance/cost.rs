@@ -135,7 +135,7 @@ impl<'a> CostModel<'a> {
         loads
     }
 
-    /// The bytes by which a broker exceeds its fair share. Negative if it holds less.
+    /// The bytes by which the broker at index `at` exceeds its fair share. Negative if it holds less.
     pub(super) fn surplus(&self, at: usize, load: BrokerLoad) -> f64 {
         load.bytes as f64 - self.shares[at][0]
     }

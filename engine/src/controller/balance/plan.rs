@@ -213,7 +213,8 @@ impl<'a> PlanSearch<'a> {
         each.min_by(|(one, _), (other, _)| order(*one, *other))
     }
 
-    /// The cost change of moving a replica to broker `to`, or `None` if the move is not allowed.
+    /// The cost change of moving the replica at index `slot` of partition `at` to the broker at index `to`, or `None`
+    /// if the move is not allowed.
     fn move_delta(&self, at: usize, slot: usize, to: usize) -> Option<CostDelta> {
         let PlannerPartition { replicas, bytes, .. } = &self.partitions[at];
         let node = self.brokers[to].node;

@@ -26,6 +26,7 @@ struct UpgradeTimer {
 }
 
 impl UpgradeTimer {
+    /// Whether to raise the metadata version now. `is_forming` marks a new cluster, which skips the rollback window.
     /// `versions` has one entry per broker, `None` for a broker that is not connected.
     fn is_due(&mut self, now: Instant, is_forming: bool, versions: &[Option<u8>]) -> bool {
         let has_older = versions.iter().flatten().any(|version| *version < METADATA_VERSION_MAX);

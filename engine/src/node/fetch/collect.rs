@@ -101,8 +101,8 @@ impl<R: Runtime> FetchPlanner<R> {
         results.into_iter().map(|read| read.expect("every partition was read")).collect()
     }
 
-    /// Makes an error retriable if another replica may have the records. Consumers stop or reset their
-    /// offset on the original.
+    /// Makes an error retriable if another replica may have the records. Consumers stop or reset their offset if they
+    /// receive the original error.
     fn consumer_error(&self, request: &PartitionReadRequest, error: FetchError) -> FetchError {
         match error {
             FetchError::Quarantined(range) if self.repair.expects_repair(request.key, &range) => {

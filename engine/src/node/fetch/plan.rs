@@ -117,7 +117,7 @@ impl ByteBudget {
 /// Partitions that are read concurrently, as pairs of target index and byte limit.
 pub(crate) type ReadRound = Vec<(usize, usize)>;
 
-/// Divides the budget among the unread partitions, starting at `first_index`. The partition at `first_index`
+/// Divides the budget among the unread partitions, in read order. The first partition
 /// is included even if no bytes remain.
 pub(super) fn plan_round(targets: &mut [FetchTarget], budget: ByteBudget) -> ReadRound {
     let mut planned = ReadRound::new();

@@ -32,7 +32,8 @@ impl<R: Runtime> Follower<R> {
     }
 
     /// On a follower: logs a truncation of records that predate an unclean election. All of them count as committed,
-    /// because the local high watermark lags behind the acknowledgements.
+    /// because the local high watermark lags behind the acknowledgements. `before` holds the replica's offsets before
+    /// the truncation.
     pub(super) fn log_truncated_commits(&self, key: PartitionKey, before: ReplicaOffsets) {
         let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return };
         let unclean_epoch =

@@ -182,7 +182,7 @@ impl<R: Runtime> PartitionMover<R> {
             .ok_or_else(|| "the metadata change has not reached this broker yet".to_owned())
     }
 
-    /// Runs step 6 for all moves since the last call. If it fails, the next move or restart completes it.
+    /// Runs step 6 for all moves since the last call. After a failure, the next move or restart completes the step.
     async fn checkpoint_moves(self: &Rc<Self>) {
         let targets = self.unconfirmed_targets.borrow().clone();
         for core in targets {

@@ -1,5 +1,5 @@
-//! Conflicts over a broker id. Cluster id and directory id are copied and lost with the disk, so they cannot settle
-//! these alone.
+//! Conflicts over a broker id. Cluster id and directory id are copied and lost with the disk, so those two ids alone
+//! cannot resolve a conflict.
 
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 //!
 //! | u8 kind | message | fields |
 //! |---|---|---|
-//! | 1 | `Quorum` | a Raft [message](crate::quorum::Message) |
+//! | 1 | `Quorum` | a Raft [message](crate::quorum::RaftMessage) |
 //! | 2 | `Propose` | u64 request id · u64 index, u64 term of the base entry · records, as in a log entry |
 //! | 3 | `ProposeResponse` | u64 request id · u8 result · u64 index |
 //! | 4, 5 | `Replicate`, `ReplicateResponse` | see [`crate::replica`]; between any cores |
@@ -81,7 +81,7 @@ pub enum RpcMessage {
     Repair(RepairRequest),
     /// Some or all of the records requested by a `Repair`.
     RepairResponse(RepairResponse),
-    /// A corrupt replica asks whether the receiver's is intact.
+    /// A corrupt replica asks whether the receiver's replica is intact.
     VerifyLog(VerifyLogRequest),
     /// The response to a `VerifyLog`.
     LogVerified(VerifyLogResponse),
@@ -99,7 +99,7 @@ pub enum RpcMessage {
     /// Periodically reports to the active controller whether the sender may become a voter. Releases that do not
     /// support voter changes never send it.
     Candidacy { may_vote: bool, end: u64 },
-    /// The sender's durable metadata, or the receiver's as it last reported it.
+    /// Reports the sender's durable metadata index, or echoes the index that the receiver last reported.
     Progress(MetadataProgress),
     /// The active controller's response to a `FetchMetadata` whose position contradicts its log.
     Diverged { index: u64 },

@@ -154,8 +154,8 @@ impl<P> WatchLists<P> {
         }
     }
 
-    /// Completes produces and wakes fetches after a partition has changed. `high_watermark` is `None` if
-    /// it was removed.
+    /// Completes produces and wakes fetches after a partition has changed. `high_watermark` is `None` if the partition
+    /// was removed.
     pub(crate) fn partition_changed(&mut self, key: PartitionKey, high_watermark: Option<Offset>) {
         let Some(watchers) = self.partitions.get_mut(&key) else { return };
         watchers.high_watermark = high_watermark.unwrap_or(Offset(i64::MAX));

@@ -51,7 +51,7 @@ pub(in crate::node) async fn request_copy(runtime: &impl Runtime, link: &impl Li
     exchange(runtime, link, &[&[REQUEST]]).await
 }
 
-/// The other broker's committed metadata, if it goes beyond `index`. It need not be the cluster's latest.
+/// The other broker's committed metadata, if it goes beyond `index`. That metadata need not be the cluster's latest.
 pub(in crate::node) async fn request_newer(
     runtime: &impl Runtime,
     link: &impl Link,

@@ -20,7 +20,7 @@ use crate::node::catalog::Catalog;
 /// The pause between attempts, in which other changes get their turn.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// A waiting request holds its connection and its memory.
+/// The upper limit on a request's timeout, because a waiting request holds its connection and its memory.
 const TIMEOUT_MAX: Duration = Duration::from_mins(15);
 
 /// How long a request waits for its metadata change.

@@ -25,7 +25,7 @@ use crate::peer::ProtocolVersions;
 const FLUSH_PAUSE: Duration = Duration::from_millis(250);
 
 impl<R: Runtime> MetadataQuorum<R> {
-    /// Call before the first connection opens.
+    /// Loads the stored progress reports. Call this before the first connection opens.
     pub(in crate::node) fn load_progress(&self) {
         let file = &self.context.node.stored_progress;
         file.brokers.values().for_each(|report| self.return_on_connect(*report));
@@ -78,7 +78,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         }
     }
 
-    /// Handles a peer's own report, or the report of this broker that it returns.
+    /// Handles a metadata progress report: either the peer's own, or this broker's last report, which the peer echoes.
     pub(in crate::node) fn handle_progress(&self, from: NodeId, report: MetadataProgress) {
         let evidence = &self.rollback;
         if report.node == from {
@@ -121,7 +121,8 @@ impl<R: Runtime> MetadataQuorum<R> {
         }
     }
 
-    /// Whether a metadata snapshot may replace the local log. An operator who recovers the quorum has accepted the loss.
+    /// Whether a metadata snapshot may replace the local log. An operator who recovers the quorum has accepted the
+    /// loss. `position` returns the position of the snapshot's last entry.
     pub(super) fn accepts_snapshot(&self, position: impl FnOnce() -> Option<Position>) -> bool {
         !self.context.node.is_diverged.load(Ordering::Relaxed)
             || position().is_some_and(|position| is_quorum_recovery(self.applied_index.get(), position.index))

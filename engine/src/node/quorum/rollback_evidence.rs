@@ -38,7 +38,7 @@ impl RollbackEvidence {
         registered.is_some_and(|id| starts.log_end(id).is_none() || self.rolled_back.borrow().contains(&id))
     }
 
-    /// Changes the file in memory.
+    /// Changes the in-memory copy of `meta/progress`.
     pub(super) fn update(&self, change: impl FnOnce(&mut ProgressFile)) {
         change(&mut self.file.borrow_mut());
         self.is_dirty.set(true);

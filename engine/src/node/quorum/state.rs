@@ -82,7 +82,7 @@ pub(in crate::node) struct MetadataQuorum<R: Runtime> {
 }
 
 impl<R: Runtime> MetadataQuorum<R> {
-    /// Creates the state around an opened voter or observer.
+    /// Creates the quorum component for an opened voter or observer.
     #[must_use]
     pub(in crate::node) fn new(
         context: &Rc<CoreContext<R>>,

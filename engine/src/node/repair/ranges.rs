@@ -40,7 +40,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
     }
 
-    /// Asks one peer for one range. Successive attempts go through every combination of the two.
+    /// Asks one peer for one range. Successive attempts go through every combination of peer and range.
     fn attempt_repair(&self, key: PartitionKey, ranges: &[CorruptRange]) {
         let catalog = self.context.catalog();
         let image = catalog.image();

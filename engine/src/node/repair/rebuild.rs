@@ -76,7 +76,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         }
     }
 
-    /// Whether the leader has read its whole log and found it intact. If not, asks it to.
+    /// Whether the leader has read its whole log and found it intact. If not, requests that verification.
     pub(in crate::node) fn ensure_leader_intact(&self, request: &ReplicatePartition) -> bool {
         let ReplicatePartition { key, epoch, log_start, .. } = *request;
         if self.repairs.borrow_mut().take_verification(key, epoch) {

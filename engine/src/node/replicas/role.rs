@@ -24,6 +24,7 @@ const PARTITIONS_PER_YIELD: usize = 256;
 impl<R: Runtime> ReplicaManager<R> {
     /// At startup, makes every replicated partition a follower whose records are hidden from consumers. If this broker
     /// becomes the leader, it restores the previous high watermark and advances it once the followers have responded.
+    /// `may_have_lost_records` is set if recovery found journal corruption on this core.
     pub(in crate::node) fn init_replica_roles(&self, may_have_lost_records: bool) {
         self.may_have_lost_records.set(may_have_lost_records);
         let catalog = self.context.catalog();

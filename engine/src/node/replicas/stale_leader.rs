@@ -5,9 +5,9 @@
 //! treat these errors as final: librdkafka's producer fails permanently, and a consumer applies `auto.offset.reset`.
 //! They are therefore told to look up the leader again instead.
 //!
-//! A new leader comes from the ISR and is elected only after this broker was unreachable. By then the connection to it
-//! has closed or timed out, and on a new connection it refuses replication. A leader that was not replaced is uncertain
-//! only until that follower responds or leaves the ISR.
+//! A new leader comes from the ISR and is elected only after this broker was unreachable. By then the connection to the
+//! new leader has closed or timed out, and on a new connection the new leader refuses replication. A leader that was
+//! not replaced is uncertain only until that follower responds or leaves the ISR.
 
 use super::state::ReplicaManager;
 use crate::base::{LeaderEpoch, PartitionKey};

@@ -241,8 +241,8 @@ impl ReplicationStream {
         !self.catching_up.is_empty() && self.in_flight_bytes.get() < IN_FLIGHT_BYTES_MAX / 2
     }
 
-    /// Whether a partition may send now. Sending from a closed segment takes or renews one of the limited transfer
-    /// slots; any other request releases the partition's slot.
+    /// Whether a partition may send now. Sending from a closed segment (`is_closed`) takes or renews one of the limited
+    /// transfer slots; any other request releases the partition's slot.
     pub(super) fn try_admit(&self, key: PartitionKey, is_closed: bool, now: Instant) -> bool {
         let mut transfers = self.segment_transfers.borrow_mut();
         transfers.retain(|other, sent| *other != key && now.since(*sent) < TRANSFER_IDLE_TIMEOUT);

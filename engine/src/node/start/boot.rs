@@ -184,7 +184,7 @@ fn effective_settings(broker: &BrokerSettings, image: &Image) -> BrokerSettings 
     broker.with_stored(all, this).0
 }
 
-/// A cluster member starts despite lost records, so that its replicated partitions can heal.
+/// A cluster member starts despite lost records, so that its replicated partitions can be restored from other brokers.
 fn loss_policy(node: &Node, image: &Image) -> LossPolicy {
     let mut hosted =
         image.topics().flat_map(|topic| topic.keyed()).filter(|(_, state)| node.has_replica(state));

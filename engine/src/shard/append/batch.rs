@@ -199,7 +199,8 @@ impl<D: Disk> Appender<D> {
     }
 
     /// Tries to evict the last batch allocated outside the pool, and returns whether another may be admitted. Readers
-    /// may still hold its buffers. If the batch is not in its segment yet, this schedules the write.
+    /// may still hold the evicted batch's buffers. If the batch is not in its segment yet, this schedules the write.
+    /// `durable` is the sequence number of the last acknowledged frame; a batch in a later frame is not evicted.
     fn try_evict_large_batch(
         &self,
         state: &mut AppendState,
@@ -220,7 +221,8 @@ impl<D: Disk> Appender<D> {
         evicted
     }
 
-    /// Evicts the last batch allocated outside the pool once it is older than [`LARGE_BATCH_CACHE_TIME`].
+    /// Evicts the last batch allocated outside the pool once it is older than [`LARGE_BATCH_CACHE_TIME`]. `durable` is
+    /// the sequence number of the last acknowledged frame.
     pub(in crate::shard) fn expire_large_batch(&self, durable: u64, now: Now) {
         let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();

@@ -14,7 +14,7 @@ use crate::record::BatchHeader;
 /// The maximum number of refusals tracked per core. On overflow all are cleared; retries restore the relevant ones.
 const REFUSALS_MAX: usize = 32 * 1024;
 
-/// The first refused batch, by partition and producer id. Only failed appends touch it.
+/// The first refused batch, by partition and producer id. Only failed appends access this map.
 #[derive(Default)]
 pub(super) struct StorageRefusals(FxHashMap<(PartitionKey, i64), BatchHeader>);
 

@@ -29,7 +29,7 @@ impl<D: Disk> WriteBuffer<D> {
         }
     }
 
-    /// The size at which the open frame is sealed while another is in flight. With few dirty partitions it is
+    /// The size at which the open frame is sealed while another is in flight. With few dirty partitions that size is
     /// `minimum`.
     pub(in crate::shard) fn early_seal_bytes(&self, minimum: usize) -> usize {
         if self.state.borrow().dirty.len() > MANY_DIRTY_PARTITIONS {
@@ -119,7 +119,8 @@ impl<D: Disk> WriteBuffer<D> {
         state.forced.extend(slots);
     }
 
-    /// Waits for a partition's write lock, which excludes the segment workers. Returns false if it was removed.
+    /// Waits for a partition's write lock, which excludes the segment workers. Returns false if the partition was
+    /// removed.
     pub(in crate::shard) async fn lock_partition_writes(&self, slot: u32) -> bool {
         loop {
             let wait = self.env.signals.files.wait();

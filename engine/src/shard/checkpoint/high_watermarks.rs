@@ -1,5 +1,5 @@
-//! The checkpoint trailer that stores the high watermarks of replicated partitions. Older releases ignore it, and the
-//! checkpoint is valid without it.
+//! The checkpoint trailer that stores the high watermarks of replicated partitions. Older releases ignore the trailer,
+//! and a checkpoint is valid without one.
 //!
 //! | bytes | field |
 //! |---|---|

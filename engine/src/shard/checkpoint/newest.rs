@@ -23,8 +23,8 @@ pub(crate) struct NewestCheckpoint {
 
 /// Loads the newest valid checkpoint of a core.
 ///
-/// A corrupt checkpoint is skipped in favor of the other, which is usable if the journal reaches back to it. If the
-/// first checkpoint ever written is torn, none is returned, and the journal still holds all data.
+/// A corrupt checkpoint is skipped in favor of the other, which is usable if the journal still has all later frames. If
+/// the first checkpoint ever written is torn, none is returned, and the journal still holds all data.
 ///
 /// # Errors
 /// Fails on a disk error or a newer format, or if both checkpoints are lost and `policy` does not tolerate that.

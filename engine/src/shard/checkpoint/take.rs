@@ -32,7 +32,8 @@ const FILE_LENGTH_FACTOR_MAX: u64 = 2;
 
 impl<D: Disk> Checkpointer<D> {
     /// Takes a checkpoint whenever one is due, for example when the journal is half full or a failed journal file can
-    /// be released. A failed checkpoint is retried. If the journal is full, the shard is offline until it succeeds.
+    /// be released. A failed checkpoint is retried. If the journal is full, the shard is offline until a checkpoint
+    /// succeeds.
     pub(in crate::shard) async fn run_checkpoints(&self) {
         let mut not_before = Instant(0);
         loop {
@@ -100,9 +101,9 @@ impl<D: Disk> Checkpointer<D> {
         Ok(true)
     }
 
-    /// Encodes the state of every partition, yielding periodically, and returns their number. Concurrent segment writes
-    /// are safe: the state advances only after a write completes, and a write in flight touches no block that the state
-    /// depends on.
+    /// Encodes the state of every partition, yielding periodically, and returns the number of partitions. Concurrent
+    /// segment writes are safe: a partition's `PartitionState` advances only after a write completes, and a write in
+    /// flight touches no block that a captured `PartitionState` depends on.
     async fn capture(&self, out: &mut Vec<u8>) -> u32 {
         let (mut slot, mut count) = (0, 0);
         while !self.capture_some(&mut slot, &mut count, out) {
@@ -116,7 +117,9 @@ impl<D: Disk> Checkpointer<D> {
         count
     }
 
-    /// Flushes the files that the captured state depends on, writes the checkpoint and frees journal files.
+    /// Flushes the files that the captured partitions depend on, writes the checkpoint and frees journal files. `out`
+    /// holds the encoded partitions, `partitions` is their count, and `included` is the sequence number of the last
+    /// frame that the checkpoint covers.
     async fn finish_checkpoint(&self, mut out: Vec<u8>, partitions: u32, included: u64) -> DiskResult<()> {
         let head = {
             let state = self.state.borrow();
@@ -249,7 +252,8 @@ impl<D: Disk> Checkpointer<D> {
         }
     }
 
-    /// Encodes up to [`CAPTURE_STEP`] partitions from `slot` on. Returns true when none remain.
+    /// Encodes up to [`CAPTURE_STEP`] partitions from `slot` on into `out`, advancing `slot` and `count`. Returns true
+    /// when none remain.
     fn capture_some(&self, slot: &mut usize, count: &mut u32, out: &mut Vec<u8>) -> bool {
         let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();

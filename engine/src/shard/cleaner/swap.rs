@@ -161,7 +161,8 @@ pub(crate) async fn recover_swaps<D: Disk>(
     Ok(files)
 }
 
-/// From step 4 on, records may exist only under temporary names, which retention would delete.
+/// Quarantines a partition whose directory has `.deleted` files from an interrupted swap. From step 4 on, records may
+/// exist only under temporary names, which retention would delete.
 async fn quarantine_if_swapping<D: Disk>(
     disk: &D,
     topic: &str,

@@ -50,8 +50,8 @@ pub enum SegmentCopyError {
 }
 
 impl<D: Disk> SegmentCopier<D> {
-    /// The end offset of the segment containing `offset`, if followers should receive it as a segment copy. It must be
-    /// closed, below the high watermark, and large enough to justify the flushes that adoption needs.
+    /// The end offset of the segment containing `offset`, if followers should receive it as a segment copy. The segment
+    /// must be closed, below the high watermark, and large enough to justify the flushes that adoption needs.
     #[must_use]
     pub fn copyable_segment_end(&self, key: PartitionKey, offset: Offset) -> Option<Offset> {
         let table = self.table.borrow();

@@ -173,7 +173,8 @@ impl<D: Disk> SegmentFiles<D> {
         }
     }
 
-    /// Waits until no checkpoint is flushing `file`, since that flush may receive a write error that ours missed.
+    /// Waits until no checkpoint is flushing `file`, since that flush may receive a write error that the caller's own
+    /// flush missed.
     pub(in crate::shard) async fn until_no_checkpoint_flushes(&self, file: FileKey) {
         loop {
             let wait = self.env.signals.files.wait();

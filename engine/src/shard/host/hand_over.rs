@@ -55,8 +55,8 @@ impl<D: Disk> PartitionHost<D> {
         handover.map(|handover| (QuiescedPartition(slot), handover)).ok_or(QuiesceError::Offline)
     }
 
-    /// Takes over a partition from another core. On return its state is durable in this core's journal. It serves
-    /// reads, but stays quiesced until [`PartitionHost::release`] or [`PartitionHost::abort_move_in`].
+    /// Takes over a partition from another core. On return the partition's state is durable in this core's journal. The
+    /// partition serves reads, but stays quiesced until [`PartitionHost::release`] or [`PartitionHost::abort_move_in`].
     ///
     /// # Errors
     /// See [`QuiesceError`]. The partition is then not hosted here, but recovery may still find its state entry.
@@ -105,8 +105,8 @@ impl<D: Disk> PartitionHost<D> {
         self.release(quiesced);
     }
 
-    /// Resumes a partition on this core after a failed move. The state sent to the other core may have become durable
-    /// there, so this journals a higher generation to supersede it.
+    /// Resumes a partition on this core after a failed move. The `PartitionState` sent to the other core may have
+    /// become durable there, so this journals a higher generation to supersede that copy.
     pub async fn abort_move_out(&self, quiesced: QuiescedPartition) {
         loop {
             let ticked = self.env.signals.ticked.wait();
@@ -162,7 +162,8 @@ impl<D: Disk> PartitionHost<D> {
         self.quiescer.end_quiesce(quiesced.0);
     }
 
-    /// Omits moved partitions from future checkpoints. Call it once both checkpoints of their new cores include them.
+    /// Omits moved partitions from future checkpoints. Call it once both checkpoints of their new cores include those
+    /// partitions.
     pub fn stop_checkpointing_moved(&self) {
         self.table.borrow_mut().drop_moved_states();
     }

@@ -15,7 +15,8 @@ use crate::shard::table::state::Partitions;
 
 impl<D: Disk> Journal<D> {
     /// Adds a partition's full state to the open frame, waiting under backpressure as long as `is_current` holds.
-    /// `apply` updates the in-memory state atomically with that. `stored` must have a new generation.
+    /// `apply` updates the partition table as soon as the entry is added, with no await in between. `stored` must have
+    /// a new generation.
     pub(in crate::shard) async fn push_state(
         &self,
         slot: u32,

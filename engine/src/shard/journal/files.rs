@@ -145,7 +145,8 @@ impl<D: Disk> Journal<D> {
         self.env.signals.committed.notify();
     }
 
-    /// Starts an empty journal file that can hold `bytes` of frames, creating one if necessary.
+    /// Starts an empty journal file that can hold `bytes` of frames, creating one if necessary. `first` is the sequence
+    /// number of the file's first frame.
     pub(in crate::shard) async fn fresh_journal(&self, first: u64, bytes: usize) -> DiskResult<D::File> {
         loop {
             let file = self.state.borrow_mut().ring.advance(first, bytes);
@@ -176,7 +177,7 @@ impl<D: Disk> Journal<D> {
         self.state.borrow_mut().ring.fail_active()
     }
 
-    /// Gives up the active file for good, because a timed-out write may still reach it.
+    /// Marks the active file for deletion instead of reuse, because a timed-out write may still reach it.
     pub(in crate::shard) fn discard_active_file(&self) {
         self.state.borrow_mut().ring.discard_active();
     }

@@ -9,8 +9,8 @@
 //!
 //! - Until the header is durable, no frame is flushed and no further file is started. Durable data thus never depends
 //!   on a header that may be lost, and at most one header is at risk.
-//! - Until then, the previous file is not reused ([`crate::journal::Ring::pin_previous`]), because recovery needs a
-//!   header at or before the end of its checkpoint.
+//! - Until then, the previous file is not reused ([`crate::journal::JournalRing::pin_previous`]), because recovery
+//!   needs a header at or before the end of its checkpoint.
 //! - Every startup skips one incarnation. Frames may reach the disk without their header, and must never be mistaken
 //!   for frames from a later use of the file.
 

@@ -154,7 +154,8 @@ impl<D: Disk> Journal<D> {
         })
     }
 
-    /// Whether a relaxed frame of size `bytes` may be written through the page cache.
+    /// Whether a relaxed frame of size `bytes` may be written through the page cache. `dirty_bytes_max` is the amount
+    /// of dirty data at which the kernel starts writeback.
     pub(in crate::shard) fn may_cache(&self, bytes: u64, dirty_bytes_max: u64, now: Instant) -> bool {
         let state = self.state.borrow();
         let is_long_ago = |at: Option<Instant>| at.is_none_or(|at| now.since(at) > CACHED_AFTER);

@@ -15,7 +15,7 @@ use crate::shard::journal::flight::slices_of;
 
 impl<D: Disk> Recovery<D> {
     /// Whether an entry in a frame above the flush mark may be applied. An extent qualifies only if its blocks reached
-    /// the segment. If they did not, the partition's log ends before it.
+    /// the segment. If they did not, the partition's log ends before that extent.
     pub(super) async fn is_entry_complete(
         &mut self,
         core: CoreId,
@@ -80,7 +80,8 @@ impl<D: Disk> Recovery<D> {
         }
     }
 
-    /// Applies an entry, unless its partition already has it or the entry does not continue the partition's log.
+    /// Applies an entry, unless its partition already has it or the entry does not continue the partition's log. The
+    /// entry comes from frame `sequence` in the journal of `core`, and `chunks` holds that frame's bytes.
     pub(super) fn apply(
         &mut self,
         core: CoreId,

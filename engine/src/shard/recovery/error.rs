@@ -44,7 +44,7 @@ pub enum RecoveryError {
 /// What recovery does when a corrupt or missing journal file or checkpoint hides which records were acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LossPolicy {
-    /// Stop the start and change nothing: there is no other broker to heal from.
+    /// Abort startup and change nothing, because no other broker can supply the lost records.
     Refuse,
     /// Recover what can be read, and quarantine the partitions until their leaders have replicated the rest.
     Replicate,

@@ -230,8 +230,8 @@ impl<D: Disk> Recovery<D> {
         Ok(())
     }
 
-    /// Intact journal files hold the records after a gap, and a corrupt checkpoint holds the last block of each
-    /// partition. Both would be overwritten.
+    /// Preserves the old journal files and checkpoints after data loss. Intact journal files hold the records after a
+    /// gap, and a corrupt checkpoint holds the last block of each partition. Both would otherwise be overwritten.
     async fn preserve_after_loss(&mut self) -> DiskResult<()> {
         for &core in self.losses.keys() {
             let names = self.disk.list(&FileName::core_dir(core)).await?.into_iter().map(|entry| entry.name);
@@ -255,8 +255,8 @@ impl<D: Disk> Recovery<D> {
         Ok(())
     }
 
-    /// The missing frames may have held records of any partition. The new checkpoints store the quarantine, so it
-    /// survives a second crash before the cluster has learned of the loss.
+    /// Quarantines partitions after frames were lost, because those frames may have held records of any partition. The
+    /// new checkpoints store the quarantine, so it survives a second crash before the cluster has learned of the loss.
     fn quarantine_after_loss(&mut self) {
         let Some((_, cause)) = self.losses.pop_first() else { return };
         self.has_abandoned_frames = true;
@@ -290,6 +290,8 @@ impl<D: Disk> Recovery<D> {
 
     /// Copies a frame into buffers, where its batches wait for the segment writer. If the pool is too full, pending
     /// batches are written out first. A frame that still does not fit is allocated outside the pool, one at a time.
+    /// `is_flushed` says whether a flush mark covers the frame. If not, one more buffer is kept free to verify its
+    /// extents.
     async fn buffer_frame(&self, frame: &[u8], is_flushed: bool) -> DiskResult<Vec<D::Chunk>> {
         let disk = &self.disk;
         // Verifying extents needs one more buffer.

@@ -1,7 +1,8 @@
 //! Reads one core's journal frames in sequence order.
 //!
 //! Only a later flush mark proves that a frame's extents reached their segments. Before such a frame is returned, a
-//! second reader scans ahead until a mark covers it, usually within two frames, or until the journal ends.
+//! second reader scans ahead until a flush mark covers that frame, usually within two frames, or until the journal
+//! ends.
 //!
 //! An unreadable block prevents startup only if it may contain a frame that recovery needs:
 //!
@@ -33,7 +34,7 @@ use crate::shard::checkpoint::format::decode_state;
 const SET_ASIDE_PREFIX: &str = "damaged-";
 
 /// Returns the name under which a journal file is set aside. An empty file of this name is created before the
-/// checkpoints that cover the corruption, so that a crash before the rename cannot hide it.
+/// checkpoints that cover the corruption, so that a crash before the rename cannot hide the corruption.
 pub(crate) fn set_aside_name(file: &FileName) -> FileName {
     file.parent()
         .expect("a journal file has a directory")
@@ -169,7 +170,8 @@ pub struct FrameReader<D: Disk> {
 }
 
 impl<D: Disk> FrameReader<D> {
-    /// Opens the journal of `core`. Files whose frames are all `included` in the checkpoint are skipped.
+    /// Opens the journal of `core`. Files whose frames are all covered by the checkpoint, as described by `included`,
+    /// are skipped.
     ///
     /// # Errors
     /// See [`RecoveryError`].

@@ -61,8 +61,8 @@ impl<D: Disk> FrameReader<D> {
     }
 
     /// Sets aside and returns the files that have an unreadable header and no frames to replay. Such a header may mark
-    /// frames as abandoned that this start replays. No later start may read it once those frames have truncated
-    /// segments.
+    /// frames as abandoned that this start replays. No later start may read that header once those frames have
+    /// truncated segments.
     pub(super) async fn set_aside_unreadable(&mut self) -> DiskResult<Vec<SkippedBlocks>> {
         let has_no_frame =
             |skipped: &mut SkippedBlocks| self.files.iter().all(|file| file.name != skipped.file);

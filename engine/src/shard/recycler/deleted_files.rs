@@ -74,7 +74,8 @@ impl DeletedFiles {
 
     /// Takes a file to reuse for the segment at `base`, and returns its name and size. Files that had the same base
     /// offset are skipped: a recreated topic with the same workload has the same offsets at the same positions, so
-    /// after a lost write the old batches could be mistaken for new ones.
+    /// after a lost write the old batches could be mistaken for new ones. `durable` is the sequence number of the last
+    /// acknowledged journal frame. A file is also skipped while a later frame may still write extents to that file.
     pub(super) fn take_reuse_candidate(&mut self, base: Offset, durable: u64) -> Option<(FileName, u64)> {
         let at = self
             .reuse_candidates

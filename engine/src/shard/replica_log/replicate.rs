@@ -136,8 +136,8 @@ impl<D: Disk> ReplicaLog<D> {
         })
     }
 
-    /// Whether a partition is quarantined after journal corruption. It rejects appends until the leader has told it
-    /// where to truncate.
+    /// Whether a partition is quarantined after journal corruption. Such a partition rejects appends until the leader
+    /// has sent a truncation offset.
     #[must_use]
     pub fn is_quarantined(&self, key: PartitionKey) -> bool {
         self.table.borrow().by_key(key).is_some_and(|partition| partition.quarantined)

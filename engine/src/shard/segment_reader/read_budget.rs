@@ -48,7 +48,8 @@ impl ReadMemoryBudget {
         self.last_waiter
     }
 
-    /// Reserves `bytes` if `waiter` is first in the queue, and either they fit or no other read holds a reservation.
+    /// Reserves `bytes` if `waiter` is first in the queue, and either the bytes fit the budget or no other read holds a
+    /// reservation.
     pub(super) fn try_reserve(&mut self, waiter: u64, bytes: usize, pool_bytes: usize) -> bool {
         let fits = self.reserved == 0 || bytes + pool_bytes / CACHE_SHARE <= self.available(pool_bytes);
         let granted = fits && self.waiting.front() == Some(&waiter);

@@ -7,7 +7,7 @@ use crate::partition::Role;
 
 impl<D: Disk> PartitionTable<D> {
     /// Calls `report` for every partition that was appended to, or whose high watermark or log start offset advanced,
-    /// since the last call. It receives the high watermark, or `None` if the partition was removed.
+    /// since the last call. `report` receives the high watermark, or `None` if the partition was removed.
     /// `Journal::durable_signal` is notified when there may be changes.
     pub fn take_changes(&self, mut report: impl FnMut(PartitionKey, Option<Offset>)) {
         let mut table = self.state.borrow_mut();

@@ -285,7 +285,8 @@ impl<D: Disk> Partitions<D> {
         self.moved_away.contains_key(&key)
     }
 
-    /// Records a move to another core. Checkpoints keep including `last`, if given.
+    /// Records a move to another core. Checkpoints keep including `last`, the partition's final state on this core, if
+    /// it is given.
     pub(in crate::shard) fn note_moved(&mut self, key: PartitionKey, last: Option<Box<PartitionState>>) {
         self.moved_away.insert(key, last);
     }
