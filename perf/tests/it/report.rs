@@ -355,7 +355,7 @@ fn a_run_at_the_generators_own_limit_says_so() {
     assert!(!written(&run).2.contains("Generator-bound"));
     (run.document.validity.generator_bound, run.document.validity.generator_ceiling_share) =
         (true, Some(0.61));
-    assert!(written(&run).2.contains("<strong>Generator-bound</strong>: <data"));
+    assert!(written(&run).2.contains("<strong>Generator-bound</strong>: the run reached <data"));
 }
 
 #[test]
