@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::harness::{PATIENCE, directory, until};
 
@@ -94,6 +95,13 @@ impl Drop for Broker {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
+        if std::thread::panicking() {
+            eprintln!(
+                "log of broker {}:\n{}",
+                self.id,
+                std::fs::read_to_string(&self.log).unwrap_or_default()
+            );
+        }
     }
 }
 
@@ -105,10 +113,17 @@ fn run(arguments: &[String], log: &Path) -> Child {
     command.stdout(log.try_clone().expect("a log")).stderr(log).spawn().expect("the binary runs")
 }
 
-/// Ports that were free a moment ago.
+/// Free ports below the ephemeral range, so that no other socket takes one before a broker binds it or while a broker restarts.
 pub(crate) fn ports<const N: usize>() -> [u16; N] {
-    let taken = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    taken.map(|listener| listener.local_addr().expect("an address").port())
+    const FIRST: u32 = 10_000;
+    const COUNT: u32 = 20_000;
+    static ISSUED: AtomicU32 = AtomicU32::new(0);
+    // Concurrent test runs start at different ports.
+    let start = std::process::id() * 200;
+    let candidates =
+        (0..COUNT).map(|_| (FIRST + (start + ISSUED.fetch_add(1, Ordering::Relaxed)) % COUNT) as u16);
+    let mut free = candidates.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+    [(); N].map(|()| free.next().expect("a free port"))
 }
 
 /// What a command of `ringlog` prints, run against `brokers` with `input`.
