@@ -351,7 +351,8 @@ fn apply<W: Write>(
 ) -> anyhow::Result<()> {
     let place = &entry.place;
     let Some(known) = known.get_mut(&place.key) else { return Ok(()) };
-    if !known.takes(core, place.generation) {
+    // `restate` has already applied the state entries.
+    if entry.kind == EntryKind::State || !known.takes(core, place.generation) {
         return Ok(());
     }
     if entry.kind == EntryKind::LogStart {

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::ringlog::ringlog;
-use engine::base::{CoreId, LeaderEpoch, NodeId, PartitionKey, TopicId};
+use engine::base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey, TopicId};
 use engine::config::TopicSettings;
 use engine::io::{Disk, FileName, IO_BYTES_MAX, Open};
 use engine::metadata::{MetadataRecord, PartitionState, ReplicaKey};
@@ -253,4 +253,16 @@ fn what_a_broker_found_damaged_is_listed_from_its_directory() {
     assert_eq!((&line["topic"], &line["partition"]), (&Value::from("events"), &Value::from(0)));
     assert_eq!((line["firstOffset"].as_i64(), line["nextReadable"].as_i64()), (Some(found), Some(next)));
     assert!(verify(dir.path()).0 > 0, "it is still there");
+}
+
+#[test]
+fn a_truncation_in_the_journal_is_not_reported_as_corruption() {
+    let (dir, world) = (tempfile::tempdir().expect("a temporary directory"), World::new(2));
+    world.run(|world| async move {
+        run_shard(&world).await.truncate(key(0), Offset(5), LeaderEpoch(1)).await.expect("truncated");
+    });
+    world.crash();
+    world.run_until(export(world.disk(POOL), dir.path().to_owned()));
+    let (corruptions, report) = verify(dir.path());
+    assert_eq!(corruptions, 0, "{report}");
 }
