@@ -151,7 +151,9 @@ impl Topics {
 
     /// A partition comes into the shares of its brokers, or goes.
     fn count(&mut self, partition: &Partition, by: isize) {
-        let add = |count: &mut usize| *count = count.checked_add_signed(by).expect("what goes has come");
+        let add = |count: &mut usize| {
+            *count = count.checked_add_signed(by).expect("a removed entry was added earlier")
+        };
         let mut change = |node: NodeId, change: &dyn Fn(&mut BrokerPartitionCounts)| {
             let share = Arc::make_mut(self.shares.entry(node).or_default());
             change(share);

@@ -359,7 +359,7 @@ impl Segments {
         let active = self.list.back_mut().expect("the segment with these indexes");
         assert!(
             active.base == index.base() && active.base < end,
-            "{} holds what is below {end}",
+            "segment {} must match its index and start below {end}",
             active.base
         );
         (active.bytes, active.max) = (bytes, index.max_timestamp());

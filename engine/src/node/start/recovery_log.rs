@@ -1,10 +1,11 @@
 //! Logs the result of journal recovery.
 
-use std::collections::BTreeSet;
-
 use crate::base::CoreId;
 use crate::metadata::Image;
 use crate::shard::RecoveryReport;
+
+/// A lost journal can quarantine thousands of partitions.
+const PARTITIONS_LOGGED_MAX: usize = 20;
 
 /// Logs the recovery of one core, or with `None` the joint recovery of all cores.
 pub(super) fn log_recovery(core: Option<CoreId>, report: &RecoveryReport, image: &Image) {
@@ -32,13 +33,16 @@ pub(super) fn log_recovery(core: Option<CoreId>, report: &RecoveryReport, image:
         );
     }
     if report.frames_corrupt > 0 || !report.partitions_quarantined.is_empty() {
-        let topics = report.partitions_quarantined.iter().filter_map(|key| image.topic_by_id(key.topic));
-        let topics: BTreeSet<&str> = topics.map(|topic| topic.name.as_str()).collect();
+        let names = report
+            .partitions_quarantined
+            .iter()
+            .filter_map(|key| Some(format!("{}-{}", image.topic_by_id(key.topic)?.name, key.index)));
+        let partitions: Vec<String> = names.take(PARTITIONS_LOGGED_MAX).collect();
         tracing::error!(
             core,
             frames = report.frames_corrupt,
-            ?topics,
-            partitions = ?report.partitions_quarantined,
+            quarantined = report.partitions_quarantined.len(),
+            ?partitions,
             "recovery found corruption; the affected partitions are quarantined and their files are kept. Run \
              `ringlog log damage` for details"
         );

@@ -170,7 +170,7 @@ async fn quarantine_if_swapping<D: Disk>(
 ) -> DiskResult<()> {
     let entries = disk.list(&FileName::partition_dir(state.key)).await?;
     if entries.iter().any(|entry| entry.name.base().ends_with(DELETED_SUFFIX)) {
-        tracing::error!(topic, partition = %state.key, "quarantined a partition whose segments compaction was replacing");
+        tracing::error!(topic, partition = %state.key, "partition quarantined: compaction was interrupted while replacing its segments");
         state.quarantined = true;
     }
     Ok(())

@@ -168,7 +168,7 @@ impl<D: Disk> Truncator<D> {
         }
         self.truncate_state(&mut state, to, retained);
         self.install_partition_state(slot, state, epoch, |base| base >= to).await?;
-        tracing::info!(topic = %self.env.topic_name(key), partition = %key, end = to.0, epoch = epoch.0, "log truncated: its tail was cut off at the reported end offset");
+        tracing::info!(topic = %self.env.topic_name(key), partition = %key, end = to.0, epoch = epoch.0, "truncated the log");
         Ok(())
     }
 
