@@ -224,7 +224,7 @@ pub fn chosen(file: Option<&NoiseFile>, document: &RunReport) -> Noise {
     let alike: Vec<&NoiseEntry> = file.entries.iter().filter(|entry| entry.shape == shape).collect();
     let (like, entries) = match alike.len() {
         0 => (format!("none {}", shape.word()), file.entries.iter().collect()),
-        _ => (format!("{}", shape.word()), alike),
+        _ => (shape.word().to_owned(), alike),
     };
     let mut floors: BTreeMap<String, f64> = BTreeMap::new();
     for (metric, share) in entries.iter().flat_map(|entry| &entry.floors) {
