@@ -299,14 +299,14 @@ fn a_replica_that_catches_up_has_nothing_that_was_deleted_meanwhile() {
         let mut cluster = Cluster::start(seed);
         cluster.create_replicated("orders", 1, 3);
         let leader = cluster.leader("orders").expect("somebody leads");
-        if cluster.nodes[leader].as_ref().expect("it runs").cores[0].metadata.leads_quorum() {
-            // Nobody starts who cannot reach that one.
-            continue;
-        }
-        tried += 1;
         let away = (leader + 1) % BROKERS;
         cluster.kill(away);
         cluster.universe.pass(SETTLED);
+        if cluster.nodes[leader].as_ref().expect("it runs").cores[0].metadata.leads_quorum() {
+            // A broker cannot register while it is cut off from the active controller.
+            continue;
+        }
+        tried += 1;
         (0..6).for_each(|n| assert_eq!(cluster.produce("orders", "before"), Some(n)));
         let block = |cluster: &Cluster, is_blocked| {
             cluster.universe.net().block(leader, away, is_blocked);
