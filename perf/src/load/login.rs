@@ -1,6 +1,6 @@
 //! The logins of one connection, as frames: the first, and the next before each runs out (KIP-368).
 //!
-//! Whoever owns the connection calls [`SaslSession::begin`], sends that frame, and hands each answer to [`SaslSession::step`]
+//! The caller invokes [`SaslSession::begin`], sends that frame, and passes each response to [`SaslSession::step`]
 //! until it has nothing more to send. No other request may leave meanwhile.
 
 use std::path::PathBuf;

@@ -392,7 +392,7 @@ mod tests {
         assert_eq!(
             offer(&mut refused(&[0]), batch(2, 0, 2, 0)),
             Ok(SequenceVerdict::Append),
-            "it begins anew"
+            "the sequence restarts at zero"
         );
     }
 
