@@ -1,9 +1,12 @@
-//! Writes each kind of report from synthetic data: a valid run, an invalid run, a comparison, a search and a versus.
+//! Writes each kind of report from synthetic data: a valid run, an invalid run, comparisons, a trend, a search and a versus.
 //!
 //! Usage: `cargo run -p perf --example sample_report -- DIR`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use perf::compare::import::{self, InputArgument, TimeUnit};
+use perf::compare::trend::history::RunHistory;
+use perf::compare::trend::series::{TrendDocument, TrendOptions};
 use perf::compare::{self, CompareOptions, runs};
 use perf::report::{self, Run, page, sample};
 use perf::versus::sample as sample_versus;
@@ -38,6 +41,12 @@ fn main() -> anyhow::Result<()> {
     std::fs::write(&file, page::comparison(&document, &a, &b, &dir))?;
     println!("compare {}", file.display());
 
+    let mut distributed = report::sample_distributed::run(7);
+    distributed.document.profile = None;
+    distributed.write(&dir.join("distributed"))?;
+    write_overlay(&dir)?;
+    write_trend(&dir, &run)?;
+
     let Run { mut document, latency, intervals } = sample::run(7);
     document.validity.steal_share = Some(0.06);
     document.validity.reasons = vec!["6.0 % of CPU time was taken by the hypervisor (steal)".to_string()];
@@ -61,5 +70,55 @@ fn main() -> anyhow::Result<()> {
     std::fs::write(versus.join("versus.json"), serde_json::to_string_pretty(&document)?)?;
     std::fs::write(versus.join("index.html"), page::versus(&document, &versus))?;
     println!("versus  {}", versus.join("index.html").display());
+    Ok(())
+}
+
+/// Has enough inputs to use every colour.
+fn write_overlay(dir: &Path) -> anyhow::Result<()> {
+    let mut paths = [runs::folders(&dir.join("a"))?, runs::folders(&dir.join("b"))?].concat();
+    for (name, text) in
+        [("java.hlog", include_str!("data/java.hlog")), ("omb.json", include_str!("data/omb.json"))]
+    {
+        std::fs::write(dir.join(name), text)?;
+        paths.push(dir.join(name));
+    }
+    let mut sources = Vec::new();
+    for path in paths {
+        sources.extend(import::read(&InputArgument::parse(&path)?, Some(TimeUnit::Us))?);
+    }
+    let command_line = "ringlog report compare a/* b/* java.hlog omb.json --hlog-unit us".to_string();
+    let document = compare::compare_sources(
+        &sources,
+        &[],
+        &CompareOptions { command_line, ..CompareOptions::default() },
+    )?;
+    std::fs::write(dir.join("overlay.json"), serde_json::to_string_pretty(&document)?)?;
+    std::fs::write(dir.join("overlay.html"), page::overlay(&document, &sources, dir))?;
+    println!("overlay {}", dir.join("overlay.html").display());
+    Ok(())
+}
+
+/// A month of nightly runs with an improvement, a partial run and a regression.
+fn write_trend(dir: &Path, run: &Run) -> anyhow::Result<()> {
+    let nightly = |day: u64| {
+        let mut report = run.document.clone();
+        report.started_unix_ms += day * 86_400_000;
+        report.partial = day == 22;
+        let level = match day {
+            0..12 => 1.0,
+            12..28 => 0.75,
+            _ => 1.2,
+        };
+        for latency in report.produce.response_us.iter_mut().chain(&mut report.end_to_end_us) {
+            latency.p99 = latency.p99.map(|us| (us * (level + 0.015 * (day * 7 % 5) as f64)).round());
+        }
+        (dir.join(format!("nightly-{day}")), report)
+    };
+    let history = RunHistory { runs: (0..30).map(nightly).collect(), warnings: Vec::new() };
+    let document =
+        TrendDocument::new(dir, &history, &TrendOptions { threshold: 0.05, ..TrendOptions::default() });
+    std::fs::write(dir.join("trend.json"), serde_json::to_string_pretty(&document)?)?;
+    std::fs::write(dir.join("trend.html"), page::trend(&document, dir))?;
+    println!("trend   {}", dir.join("trend.html").display());
     Ok(())
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::report::Run;
-use crate::report::data::{LoadSettings, Verdict};
+use crate::report::data::{DurabilityMode, Origin, Verdict};
 use crate::report::json::RunReport;
 
 /// Settings that are new in each run and say nothing about it.
@@ -14,40 +14,143 @@ const NEW_EACH_RUN: [&str; 4] = ["load.topic", "load.brokers", "listeners", "ben
 /// Distinct values of one setting that are listed.
 const VALUES_SHOWN_MAX: usize = 4;
 
-/// What all runs of a comparison must share, in words; empty when they do.
-pub fn unlike(runs: &[&Run]) -> Vec<String> {
-    let mut found = Vec::new();
-    let documents = || runs.iter().map(|run| &run.document);
-    let machines = distinct(documents().map(|d| d.machine.hardware_id.clone()));
-    if machines.len() > 1 {
-        found.push(format!("the machines differ (hardware id {})", machines.join(", ")));
+/// Present if an OpenMessaging workload ran with its own topics and subscriptions.
+const OMB_REVISION: &str = "load.omb-revision";
+const OMB_WARNING: &str = "only some of these runs use the topics and subscriptions of an OpenMessaging workload \
+    (setting load.omb-revision); earlier releases ran such workloads on one topic, so repeat the older runs";
+
+/// Settings that shape the load but are not in `report.load`, with the value that their absence implies.
+const LOAD_SETTINGS: [(&str, &str); 4] = [
+    ("group-protocol", "none"),
+    ("commit-interval", "none"),
+    ("request-size", "none"),
+    ("group-per-topic", "false"),
+];
+
+/// The ways in which runs are not comparable, as phrases.
+#[derive(Debug, Default)]
+pub struct Mismatches {
+    /// These prevent a verdict unless it is forced.
+    pub blocking: Vec<String>,
+    /// These only cause a warning.
+    pub tolerated: Vec<String>,
+}
+
+impl Mismatches {
+    fn add(&mut self, tolerated: bool, phrase: Option<String>) {
+        let list = if tolerated { &mut self.tolerated } else { &mut self.blocking };
+        list.extend(phrase);
     }
-    let workloads = distinct(documents().map(|d| d.workload.clone()));
-    if workloads.len() > 1 {
-        found.push(format!("the workloads differ ({})", workloads.join(", ")));
+}
+
+/// Finds the mismatches among runs. Those that an upgrade of Ringlog can introduce between two runs of the same command are
+/// tolerated, so that a saved baseline stays usable.
+pub fn mismatches(runs: &[&Run]) -> Mismatches {
+    let reports = || runs.iter().map(|run| &run.document);
+    let mut found = Mismatches::default();
+    let machines = differing(reports().map(|report| report.machine.hardware_id.clone()));
+    found.add(false, machines.map(|ids| format!("the machines differ (hardware id {ids})")));
+    let workloads = differing(reports().map(|report| report.workload.clone()));
+    let across_correction = reports().filter(|report| report.setting(OMB_REVISION).is_some()).any(|new| {
+        reports()
+            .any(|old| old.workload == new.workload && old.setting(OMB_REVISION) != new.setting(OMB_REVISION))
+    });
+    found.add(true, across_correction.then(|| OMB_WARNING.to_string()));
+    found.add(false, workloads.map(|names| format!("the workloads differ ({names})")));
+    let remote = |report: &RunReport| {
+        report.remote.is_some() || matches!(report.durability.mode, DurabilityMode::Unknown { .. })
+    };
+    found.add(reports().all(remote), unlike_durability(runs));
+
+    let default_idempotence = reports().all(|report| {
+        report
+            .settings
+            .iter()
+            .any(|setting| setting.name == "load.idempotence" && setting.origin == Origin::Default)
+    });
+    for (name, values) in differing_fields(&reports().map(load_fields).collect::<Vec<_>>()) {
+        let tolerated = across_correction || (name == "idempotence" && default_idempotence);
+        found.add(tolerated, Some(format!("the load differs in {name} ({values})")));
     }
-    found.extend(unlike_durability(runs));
-    let loads: Vec<BTreeMap<String, String>> = documents().map(|d| load_fields(&d.load)).collect();
-    let names: BTreeSet<&String> = loads.iter().flat_map(BTreeMap::keys).collect();
-    for name in names {
-        let values = distinct(loads.iter().map(|load| load.get(name).cloned().unwrap_or_default()));
-        if values.len() > 1 {
-            found.push(format!("the load differs in {name} ({})", values.join(", ")));
-        }
+    for (name, values) in differing_fields(&reports().map(setup_fields).collect::<Vec<_>>()) {
+        found.add(true, Some(format!("the setup differs in {name} ({values})")));
     }
     found
 }
 
-/// That acknowledgements mean different things in these runs, if they do.
+/// A phrase if acknowledgements guarantee different things in these runs.
 pub fn unlike_durability(runs: &[&Run]) -> Option<String> {
     let labels = distinct(runs.iter().map(|run| run.document.durability.label.clone()));
     (labels.len() > 1).then(|| format!("the durability modes differ ({})", labels.join(" | ")))
 }
 
-/// The load's settings by name, without the seed: another seed is another sample of the same load. So is the same share of a
-/// maximum that each run finds for itself.
-fn load_fields(load: &LoadSettings) -> BTreeMap<String, String> {
-    let mut out = BTreeMap::new();
+/// What the runs of a workload must share to form one trend. The broker's version and settings may vary: their effect is
+/// what a trend shows.
+pub(super) fn series_key(report: &RunReport) -> BTreeMap<String, String> {
+    let mut key = load_fields(report);
+    key.extend(setup_fields(report));
+    let product = report.broker.name.split_whitespace().next().unwrap_or_default();
+    let fields = [
+        ("machine", report.machine.hardware_id.as_str()),
+        ("durability", &report.durability.label),
+        ("broker", product),
+        ("target", if report.remote.is_some() { &report.broker.address } else { "local" }),
+        ("mode", report.setting("load.mode").unwrap_or_default()),
+        ("omb-revision", report.setting(OMB_REVISION).unwrap_or("none")),
+    ];
+    key.extend(fields.map(|(name, value)| (name.to_string(), value.to_string())));
+    key
+}
+
+/// The size of the generator and of the cluster, as far as the report has them.
+fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
+    let (local, remote) = (report.cluster.as_ref(), report.remote.as_ref());
+    let brokers =
+        remote.map(|cluster| cluster.brokers.len() as i64).or(local.map(|cluster| cluster.brokers.into()));
+    let replicas = remote
+        .and_then(|cluster| cluster.topic.replication_factor)
+        .or(local.map(|cluster| cluster.replicas.into()));
+    let single_broker = report.broker.pid.map(|_| 1);
+    let counts = [
+        ("generator threads", Some(report.generator.threads.len().max(1) as i64)),
+        ("workers", Some(report.generator.workers.len().max(1) as i64)),
+        ("brokers", brokers.or(single_broker)),
+        ("replication factor", replicas.or(single_broker)),
+        ("min.insync.replicas", remote.and_then(|cluster| cluster.topic.min_insync_replicas)),
+    ];
+    let mut fields: BTreeMap<_, _> =
+        counts.iter().filter_map(|(name, count)| Some((name.to_string(), (*count)?.to_string()))).collect();
+    let machines = remote.iter().flat_map(|cluster| &cluster.brokers).flat_map(|broker| &broker.machine);
+    let hardware = distinct(machines.map(|machine| machine.hardware_id.clone()));
+    fields.extend((!hardware.is_empty()).then(|| ("broker hardware".to_string(), hardware.join("+"))));
+    fields
+}
+
+/// The distinct values as a list, if there are several.
+fn differing(values: impl Iterator<Item = String>) -> Option<String> {
+    let values = distinct(values);
+    (values.len() > 1).then(|| values.join(", "))
+}
+
+/// The fields that differ among the runs that have them, with their values.
+fn differing_fields(runs: &[BTreeMap<String, String>]) -> Vec<(&str, String)> {
+    let names: BTreeSet<&str> = runs.iter().flat_map(BTreeMap::keys).map(String::as_str).collect();
+    let values = |name| Some((name, differing(runs.iter().filter_map(|fields| fields.get(name).cloned()))?));
+    names.into_iter().filter_map(values).collect()
+}
+
+/// The load's settings by name. Runs have the same load if only their seeds differ, or if each used the same share of its
+/// own measured maximum.
+fn load_fields(report: &RunReport) -> BTreeMap<String, String> {
+    let setting = |(name, absent): (&str, &str)| {
+        (name.to_string(), report.setting(&format!("load.{name}")).unwrap_or(absent).to_string())
+    };
+    let mut out = BTreeMap::from(LOAD_SETTINGS.map(setting));
+    // `record_bytes` is only the mean.
+    let weights = report.setting("load.record-size").filter(|sizes| sizes.contains([',', ':']));
+    out.insert("record size weights".to_string(), weights.unwrap_or("none").to_string());
+    out.insert("share_of_max".to_string(), "none".to_string());
+    let load = &report.load;
     let value = serde_json::to_value(load).expect("settings become JSON");
     let mut open = vec![(String::new(), value)];
     while let Some((name, value)) = open.pop() {
@@ -87,6 +190,21 @@ fn distinct(values: impl Iterator<Item = String>) -> Vec<String> {
     out
 }
 
+/// A warning if the run is invalid or partial, or failed its data check.
+pub(super) fn run_warning(report: &RunReport) -> Option<String> {
+    let problem = match (report.verdict, report.partial) {
+        (Verdict::Valid, false) => return None,
+        (Verdict::Valid, true) if report.partial_reasons.is_empty() => "was interrupted".to_string(),
+        (Verdict::Valid, true) => format!("is partial ({})", report.partial_reasons.join("; ")),
+        (Verdict::DataCheckFailed, _) => "failed its data check".to_string(),
+        (Verdict::Invalid, _) => format!(
+            "is invalid: {}",
+            report.validity.reasons.first().map_or("no reason given", String::as_str)
+        ),
+    };
+    Some(format!("run {} {problem}; it is still included", report.run_id))
+}
+
 /// Runs whose data check failed: how fast they were does not matter.
 pub fn broken<'a>(runs: &[&'a Run]) -> Vec<&'a str> {
     let of = |run: &&'a Run| run.document.verdict == Verdict::DataCheckFailed;
@@ -108,23 +226,26 @@ pub struct Difference {
 pub fn differences(a: &[Run], b: &[Run]) -> Vec<Difference> {
     let (a, b) = (facts(a), facts(b));
     let names: BTreeSet<&String> = a.keys().chain(b.keys()).collect();
-    let shown = |values: Option<&BTreeSet<String>>| -> String {
-        let Some(values) = values else { return "not set".to_string() };
-        let mut text = values.iter().take(VALUES_SHOWN_MAX).cloned().collect::<Vec<_>>().join(" | ");
-        if values.len() > VALUES_SHOWN_MAX {
-            text.push_str(" | …");
-        }
-        text
-    };
     names
         .into_iter()
         .filter(|name| a.get(*name) != b.get(*name))
-        .map(|name| Difference { name: name.clone(), a: shown(a.get(name)), b: shown(b.get(name)) })
+        .map(|name| Difference {
+            name: name.clone(),
+            a: list_values(a.get(name)),
+            b: list_values(b.get(name)),
+        })
         .collect()
 }
 
+/// The values that one fact had in a side's runs.
+pub(super) fn list_values(values: Option<&BTreeSet<String>>) -> String {
+    let Some(values) = values else { return "not set".to_string() };
+    let more = (values.len() > VALUES_SHOWN_MAX).then_some("…");
+    values.iter().map(String::as_str).take(VALUES_SHOWN_MAX).chain(more).collect::<Vec<_>>().join(" | ")
+}
+
 /// Every fact of a side with the values that its runs had.
-fn facts(runs: &[Run]) -> BTreeMap<String, BTreeSet<String>> {
+pub(super) fn facts(runs: &[Run]) -> BTreeMap<String, BTreeSet<String>> {
     let mut out: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let mut add = |name: String, value: String| {
         out.entry(name).or_default().insert(value);
@@ -134,6 +255,7 @@ fn facts(runs: &[Run]) -> BTreeMap<String, BTreeSet<String>> {
         for setting in settings.iter().filter(|s| !NEW_EACH_RUN.contains(&s.name.as_str())) {
             add(setting.name.clone(), setting.value.clone());
         }
+        setup_fields(&run.document).into_iter().for_each(|(name, value)| add(name, value));
         add("tool version".to_string(), tool_version.clone());
         add("broker".to_string(), broker.name.clone());
         add(
@@ -150,4 +272,57 @@ fn facts(runs: &[Run]) -> BTreeMap<String, BTreeSet<String>> {
         }
     }
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::data::{Acks, Setting};
+    use crate::report::remote::RemoteCluster;
+    use crate::report::sample;
+
+    fn run_with(name: &str, value: &str) -> Run {
+        let mut run = sample::run(7);
+        run.document
+            .settings
+            .insert(0, Setting { name: name.into(), value: value.into(), origin: Origin::Flag });
+        run
+    }
+
+    #[test]
+    fn groups_request_sizes_and_size_weights_change_the_load() {
+        let base = sample::run(7);
+        for (name, value, blocking) in [
+            ("load.group-protocol", "consumer", 1),
+            ("load.request-size", "1MiB", 1),
+            ("load.record-size", "24:1,2024:1", 1),
+            ("load.group-per-topic", "false", 0),
+            ("load.core", "3", 0),
+        ] {
+            let other = run_with(name, value);
+            assert_eq!(mismatches(&[&base, &other]).blocking.len(), blocking, "{name}");
+            assert_eq!(series_key(&base.document) == series_key(&other.document), blocking == 0, "{name}");
+        }
+    }
+
+    #[test]
+    fn the_omb_correction_warns_instead_of_blocking() {
+        let mut new = run_with(OMB_REVISION, "2");
+        new.document.load.topics = 100;
+        let found = mismatches(&[&sample::run(7), &new]);
+        assert!(found.blocking.is_empty() && found.tolerated[0] == OMB_WARNING, "{found:?}");
+        let found = mismatches(&[&run_with(OMB_REVISION, "2"), &new]);
+        assert!(found.blocking[0].contains("topics") && found.tolerated.is_empty(), "{found:?}");
+    }
+
+    #[test]
+    fn a_remote_baseline_of_an_earlier_release_stays_comparable() {
+        let (mut old, mut new) = (sample::run(7), sample::run(7));
+        old.document.durability = DurabilityMode::Unknown { acks: Acks::All }.into();
+        old.document.load.idempotence = false;
+        new.document.remote = Some(RemoteCluster::default());
+        let found = mismatches(&[&old, &new]);
+        assert!(found.blocking.is_empty(), "{found:?}");
+        assert!(found.tolerated[0].contains("durability") && found.tolerated[1].contains("idempotence"));
+    }
 }

@@ -83,6 +83,12 @@ pub static METRICS: LazyLock<Vec<(&'static str, MetricSpec)>> = LazyLock::new(||
     ALL.map(figure).to_vec()
 });
 
+/// The metrics that determine a verdict by default, for runs that produce or that only read.
+pub fn default_primary(produces: bool) -> Vec<String> {
+    let names = if produces { ["throughput", "produce_p99"] } else { ["throughput_read", "fetch_p99"] };
+    names.map(str::to_string).to_vec()
+}
+
 /// A run's report as [`METRICS`] are looked up in it.
 pub fn report(document: &RunReport) -> Value {
     let mut report = serde_json::to_value(document).expect("a document becomes JSON");

@@ -12,6 +12,10 @@
 //! | [`noise`] | Measures, stores and selects the noise floor (variation between identical runs) |
 //! | [`verdict`] | Builds `comparison.json` |
 //! | [`text`] | Renders a comparison for the terminal and as Markdown |
+//! | [`source`], [`import`] | The inputs of an overlay: runs, HdrHistogram logs and OMB results |
+//! | [`overlay`], [`overlay_text`] | Compares any number of inputs |
+//! | [`trend`] | Marks regressions in runs over time |
+//! | [`writer`] | Plain text and Markdown for overlays and trends |
 //!
 //! Invariants:
 //! - Each run is one sample, because requests within a run are not independent.
@@ -21,19 +25,27 @@
 //! - Resampling uses a fixed seed, so the same runs always give the same verdict.
 
 pub mod comparability;
+pub mod import;
 pub mod metric;
 pub mod metric_comparison;
 pub mod noise;
+pub mod overlay;
+pub mod overlay_text;
 pub mod runs;
+pub mod source;
 pub mod stats;
 pub mod table;
 pub mod text;
+pub mod trend;
 pub mod verdict;
+pub mod writer;
 
 use std::path::{Path, PathBuf};
 
 use metric::METRICS;
+use overlay::OverlayDocument;
 use runs::RunSet;
+use source::Source;
 use verdict::{ComparisonDocument, VerdictOptions};
 
 /// What a comparison is asked for.
@@ -66,11 +78,6 @@ pub enum CompareError {
     },
 }
 
-/// What decides when nothing is named: it carries the exit code.
-const PRIMARY: [&str; 2] = ["throughput", "produce_p99"];
-/// The same for runs that only read.
-const PRIMARY_OF_READS: [&str; 2] = ["throughput_read", "fetch_p99"];
-
 /// Compares two sides that have been read. Floors are looked for in `stores`.
 ///
 /// # Errors
@@ -87,14 +94,14 @@ pub fn answer(
     if !broken.is_empty() && !question.force {
         return Err(CompareError::Broken(broken.into_iter().map(str::to_string).collect()).into());
     }
-    let unlike = comparability::unlike(&all);
+    let comparability::Mismatches { blocking: unlike, tolerated } = comparability::mismatches(&all);
     if !unlike.is_empty() && !question.force && !question.deliberate {
         return Err(CompareError::Unlike(unlike).into());
     }
     let warnings = if question.deliberate {
         comparability::unlike_durability(&all).into_iter().collect()
     } else {
-        unlike.iter().map(|why| format!("compared with --force although {why}")).collect()
+        unlike.iter().map(|why| format!("compared with --force although {why}")).chain(tolerated).collect()
     };
     let first = &a.runs[0].document;
     let file = noise::read_all(stores, &first.machine.hardware_id)?;
@@ -106,6 +113,35 @@ pub fn answer(
         noise,
         VerdictOptions { primary, warnings, command_line: question.command_line },
     ))
+}
+
+/// Compares any number of sources. Those with enough comparable runs are also tested against the first.
+///
+/// # Errors
+/// An unknown metric, or a noise file that cannot be read.
+pub fn compare_sources(
+    sources: &[Source],
+    stores: &[PathBuf],
+    options: &CompareOptions,
+) -> anyhow::Result<OverlayDocument> {
+    fn testable(source: &Source) -> Option<&RunSet> {
+        source.runs.as_ref().filter(|set| set.runs.len() >= stats::PAIRS_MIN)
+    }
+    check_metrics(&options.metrics)?;
+    let mut document = OverlayDocument::new(sources, options.command_line.clone());
+    for (source, entry) in sources.iter().zip(&mut document.sources).skip(1) {
+        let Some((baseline, candidate)) = testable(&sources[0]).zip(testable(source)) else { continue };
+        match answer(baseline, candidate, stores, options.clone()) {
+            Ok(comparison) => {
+                entry.finding = Some(comparison.finding);
+                entry.verdict =
+                    Some(format!("{} ({})", text::verdict(&comparison), text::pairs_words(&comparison)));
+            }
+            Err(error) if error.is::<CompareError>() => entry.verdict = Some(format!("no verdict: {error}")),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(document)
 }
 
 /// What may be asked for.
@@ -130,7 +166,7 @@ pub fn check_metrics(names: &[String]) -> Result<(), CompareError> {
 /// # Errors
 /// Runs that are unlike or too few, or a file that cannot be written.
 pub fn keep_noise(side: &RunSet, store: &Path, disturbed: bool) -> anyhow::Result<String> {
-    let unlike = comparability::unlike(&side.runs.iter().collect::<Vec<_>>());
+    let unlike = comparability::mismatches(&side.runs.iter().collect::<Vec<_>>()).blocking;
     if !unlike.is_empty() {
         return Err(CompareError::Unlike(unlike).into());
     }
@@ -143,6 +179,5 @@ pub fn keep_noise(side: &RunSet, store: &Path, disturbed: bool) -> anyhow::Resul
 
 fn default_metrics(a: &RunSet) -> Vec<String> {
     let produces = a.runs.iter().any(|run| run.latency.produce_response.is_some());
-    let names = if produces { PRIMARY } else { PRIMARY_OF_READS };
-    names.map(str::to_string).to_vec()
+    metric::default_primary(produces)
 }

@@ -25,7 +25,7 @@ use serde_json::Value;
 use super::metric::{METRICS, report};
 use super::runs::RunSet;
 use super::stats::{self, PAIRS_MIN};
-use crate::report::data::{Arrivals, Verdict};
+use crate::report::data::{Arrivals, DurabilityMode, Verdict};
 use crate::report::json::RunReport;
 use crate::report::validity;
 
@@ -212,7 +212,11 @@ pub fn chosen(file: Option<&NoiseFile>, document: &RunReport) -> Noise {
             ..Noise::default()
         };
     };
-    if let Some(own) = file.entries.iter().find(|e| e.workload == *workload && e.durability == *durability) {
+    let entry = |label: &str| file.entries.iter().find(|e| e.workload == *workload && e.durability == label);
+    // A floor may have been saved by a release that did not read a remote cluster's flush settings.
+    let unknown =
+        document.remote.as_ref().map(|_| DurabilityMode::Unknown { acks: document.load.acks }.label());
+    if let Some(own) = entry(durability).or_else(|| entry(unknown.as_ref()?)) {
         let disturbed = match own.disturbed {
             0 => String::new(),
             n => format!(", {n} of them with high CPU steal time"),

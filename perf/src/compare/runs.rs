@@ -65,8 +65,10 @@ pub fn folders(path: &Path) -> Result<Vec<PathBuf>, RunSetError> {
     let failed = |source| RunSetError::List { path: path.to_path_buf(), source };
     let mut found = Vec::new();
     for entry in std::fs::read_dir(path).map_err(failed)? {
-        let dir = entry.map_err(failed)?.path();
-        if run::is_run(&dir) {
+        let entry = entry.map_err(failed)?;
+        let dir = entry.path();
+        // A report is staged in a hidden directory while it is written.
+        if run::is_run(&dir) && !entry.file_name().as_encoded_bytes().starts_with(b".") {
             found.push(dir);
         }
     }

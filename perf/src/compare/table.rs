@@ -99,7 +99,17 @@ fn aligned(rows: &[[String; 7]], shown: impl Fn(usize) -> bool) -> String {
     out
 }
 
-/// Text that Markdown leaves as it is.
+/// Escapes text so that Markdown shows it literally, on one line.
 pub(super) fn in_markdown(text: &str) -> String {
-    text.replace('\\', "\\\\").replace('|', "\\|").replace('*', "\\*").replace(['\r', '\n'], " ")
+    let mut out = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '\\' | '|' | '*' | '_' | '`' | '[' | ']' | '<' | '>' | '&' | '~' | '$' | '#' => {
+                out.extend(['\\', character])
+            }
+            _ if character.is_control() => out.push(' '),
+            _ => out.push(character),
+        }
+    }
+    out
 }

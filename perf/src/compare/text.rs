@@ -59,7 +59,10 @@ pub fn noise(entry: &NoiseEntry) -> String {
 /// The comparison for a pull request.
 pub fn markdown(document: &ComparisonDocument) -> String {
     let mut out = format!("**{}**\n\n", in_markdown(&verdict(document)));
-    let _ = writeln!(out, "```text\n{}```\n", head(document));
+    let head = head(document);
+    // The fence must be longer than any run of backticks in a name.
+    let fence = "`".repeat(3 + head.split(|character| character != '`').map(str::len).max().unwrap_or(0));
+    let _ = writeln!(out, "{fence}text\n{head}{fence}\n");
     out.push_str(&table(document).markdown());
     if !document.differences.is_empty() {
         out.push_str("\n| setting that differs | A | B |\n|---|---|---|\n");
@@ -99,7 +102,7 @@ fn head(document: &ComparisonDocument) -> String {
     out
 }
 
-fn pairs_words(document: &ComparisonDocument) -> String {
+pub(super) fn pairs_words(document: &ComparisonDocument) -> String {
     let pairs = document.pairs;
     let order = if document.interleaved {
         "interleaved"

@@ -10,7 +10,6 @@ use super::noise::Noise;
 use super::runs::RunSet;
 use super::stats::Finding;
 use crate::report::Run;
-use crate::report::data::Verdict;
 use crate::report::json::Percentiles;
 
 /// Version of the document.
@@ -159,21 +158,7 @@ fn warnings(a: &RunSet, b: &RunSet, metrics: &[MetricComparison], choices: &Verd
             if many - few == 1 { "1 run has".to_string() } else { format!("{} runs have", many - few) };
         out.push(format!("{alone} no partner on the other side: excluded from the pairs"));
     }
-    for run in a.runs.iter().chain(&b.runs) {
-        let document = &run.document;
-        let why = match (document.verdict, document.partial) {
-            (Verdict::Valid, false) => continue,
-            (Verdict::Valid, true) => "was interrupted".to_string(),
-            (Verdict::DataCheckFailed, _) => "failed its data check".to_string(),
-            (Verdict::Invalid, _) => {
-                format!(
-                    "is invalid: {}",
-                    document.validity.reasons.first().map_or("no reason given", String::as_str)
-                )
-            }
-        };
-        out.push(format!("run {} {why}; it is still included", document.run_id));
-    }
+    out.extend(a.runs.iter().chain(&b.runs).filter_map(|run| comparability::run_warning(&run.document)));
     let pairs = a.runs.len().min(b.runs.len());
     for row in metrics.iter().filter(|row| row.comparison.pairs < pairs) {
         let missing = pairs - row.comparison.pairs;

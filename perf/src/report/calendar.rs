@@ -38,6 +38,12 @@ pub fn utc(unix_ms: u64) -> String {
     format!("{day} {month} {year}, {hour:02}:{minute:02}:{second:02} UTC")
 }
 
+/// Formats a time in UTC for a table or an axis: `2026-11-22` and `07:12:30`.
+pub fn date_and_time(unix_ms: u64) -> [String; 2] {
+    let at = to_utc(unix_ms);
+    [at.date().to_string(), format!("{:02}:{:02}:{:02}", at.hour(), at.minute(), at.second())]
+}
+
 /// Builds a run id such as `20261122-071230-7f3c` from the start time and the machine's hardware id.
 pub fn run_id(unix_ms: u64, hardware_id: &str) -> String {
     let at = to_utc(unix_ms);

@@ -1,4 +1,4 @@
-//! `ringlog report compare` and `noise` on runs of known figures, through the real binary.
+//! `ringlog report compare`, `trend` and `noise` on runs of known figures, through the real binary.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -395,7 +395,8 @@ fn figures_on_the_page_of_a_comparison_equal_its_json() {
         let shown = |index: usize| figures.iter().any(|(key, _)| *key == format!("metrics.{index}.{name}"));
         assert!((0..rows).all(shown), "{name} of each metric is on the page");
     }
-    assert!(page.contains(">FASTER<") && page.contains("class=\"heat ") && page.contains("s1 single"));
+    assert!(page.find("Latency by percentile").unwrap() < page.find("class=\"why").unwrap());
+    assert!(page.contains(">FASTER<") && page.contains("class=\"heat ") && page.contains("own single"));
 }
 
 #[test]
@@ -424,4 +425,65 @@ fn the_page_of_a_comparison_is_offline_small_and_escaped() {
     for forbidden in ["http:", "https:", "<script", "<iframe", "@import", "url(", "javascript:"] {
         assert!(!page.contains(forbidden), "{forbidden}");
     }
+}
+
+#[test]
+fn runs_and_imports_are_overlaid_and_names_stay_text() {
+    let root = root();
+    two_sides(root.path(), &STEADY, &STEADY.map(|factor| factor * 1.2));
+    fs::write(root.path().join("omb.json"), include_str!("../../../perf/examples/data/omb.json")).unwrap();
+    let inputs = ["a/run-00", "a/run-00/latency.hlog", "<img>|[x]=omb.json"];
+    let output = compared(root.path(), &[&inputs[..], &["--json", "--html", "page.html"]].concat());
+    assert_eq!(output.code, Some(10), "{}", output.err);
+    let sources = &output.json()["sources"];
+    assert_eq!(sources[1]["finding"], "slower");
+    assert_eq!(sources[2]["latency_us"], sources[3]["latency_us"], "a run and its log");
+    assert_eq!((&sources[2]["data_check"], &sources[3]["data_check"]), (&"passed".into(), &Value::Null));
+    assert_eq!(sources[4]["latency_us"]["produce_response"]["p99"], 6200.0);
+    let page = fs::read_to_string(root.path().join("page.html")).unwrap();
+    let first_chart = page.split("</svg>").next().unwrap();
+    assert_eq!(first_chart.matches("<g class=\"source").count(), 5);
+    assert!(!first_chart.contains("<table") && !page.contains("<img"));
+    let markdown = compared(root.path(), &[inputs[2], "--markdown"]).out;
+    assert!(markdown.contains(r"| C \<img\>\|\[x\] (imported) |"), "{markdown}");
+    assert_eq!(compared(root.path(), &["--html", "omb.json"]).code, Some(2));
+}
+
+#[test]
+fn two_runs_that_are_not_comparable_still_get_an_overlay() {
+    let root = root();
+    let mut other = a_run(1, 2.0);
+    other.document.machine.hardware_id = "0000ffff".to_string();
+    folder(root.path(), "a", &[a_run(0, 1.0)]);
+    let b = folder(root.path(), "b", std::slice::from_ref(&other));
+    assert_eq!(compared(root.path(), &["--html", "page.html"]).code, Some(3));
+    let page = fs::read_to_string(root.path().join("page.html")).unwrap();
+    assert!(page.contains("Latency by percentile") && page.contains("the machines differ"));
+    assert_eq!(compared(root.path(), &["--overlay"]).code, Some(0));
+    other.document.check.found.lost = 1;
+    keep(&b, &other);
+    assert_eq!(compared(root.path(), &["--overlay"]).code, Some(5));
+}
+
+#[test]
+fn a_trend_fails_only_while_the_latest_comparable_run_is_a_regression() {
+    let root = root();
+    let (dir, _) = two_sides(root.path(), &STEADY, &[]);
+    let trend = |flag| ringlog(root.path(), &["report", "trend", "a", flag]);
+    let mut other_load = a_run(10, 3.0);
+    other_load.document.load.partitions += 1;
+    keep(&dir, &other_load);
+    let output = trend("--json");
+    assert_eq!((output.code, output.json()["series"].as_array().unwrap().len()), (Some(0), 2));
+    assert_eq!(trend("--force").code, Some(10));
+
+    keep(&dir.join("nested"), &a_run(11, 1.3));
+    assert_eq!(trend("--json").code, Some(10));
+    assert_eq!(trend("--threshold=50%").code, Some(0));
+
+    keep(&dir, &a_run(12, 1.0));
+    fs::write(dir.join("run-00/report.json"), "{").unwrap();
+    let output = trend("--markdown");
+    assert_eq!(output.code, Some(0));
+    assert!(output.out.contains("(regression +") && output.out.contains("(skipped)"), "{}", output.out);
 }

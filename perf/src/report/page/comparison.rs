@@ -1,17 +1,18 @@
-//! The page of a comparison: verdict first, then what it rests on.
+//! The page of a two-sided comparison: the percentile curves, then the verdict and its evidence.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use super::curve::{Series, percentile_curve};
 use super::facts::shortened;
 use super::heatmap::{HeatScale, heatmap};
 use super::html::{address, escaped, figure};
 use super::ratios::{Line, TableHeadings};
 use super::timeline::{self, RunLine};
-use super::{facts, ratios, shell};
+use super::{facts, overlay_chart, ratios, shell};
 use crate::compare::metric_comparison::{MetricComparison, RatioKind};
+use crate::compare::overlay::charts;
 use crate::compare::runs::RunSet;
+use crate::compare::source::Source;
 use crate::compare::stats::Finding;
 use crate::compare::text;
 use crate::compare::verdict::{ComparisonDocument, SideDocument};
@@ -33,12 +34,19 @@ const CLASSES: [&str; 2] = ["s3", "s1"];
 pub(super) fn page(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: &Path) -> String {
     let title = shortened(&format!("{} · comparison · ringlog", document.workload), 300);
     let first = &a.runs[0].document;
+    let sources = [a, b].map(|side| Source::from(side.clone()));
+    let mut curves = charts(&sources)
+        .into_iter()
+        .map(|(operation, curves)| overlay_chart::section(&sources, operation, &curves, ""));
     shell::html(
         &title,
         &[
+            overlay_chart::highlight_rules(sources.len()),
             header(document),
+            curves.next().unwrap_or_default(),
+            summary(document),
+            curves.collect(),
             verdict(document),
-            percentiles(a, b),
             timelines(a, b),
             heat(a, b),
             differences(document),
@@ -85,6 +93,11 @@ fn header(document: &ComparisonDocument) -> String {
         escaped(&document.hardware_id),
         facts::term("Finding", &format!("<span class=\"badge {class}\">{word}</span>")),
     );
+    out
+}
+
+fn summary(document: &ComparisonDocument) -> String {
+    let mut out = String::new();
     let class = if matches!(document.finding, Finding::Slower | Finding::TooFewPairs) { " bad" } else { "" };
     let _ = write!(out, "<div class=\"why{class}\">{}", escaped(&text::verdict(document)));
     if !document.warnings.is_empty() {
@@ -153,26 +166,6 @@ fn operations(a: &RunSet, b: &RunSet) -> Vec<(&'static str, SamplesOf)> {
     } else {
         found
     }
-}
-
-fn percentiles(a: &RunSet, b: &RunSet) -> String {
-    let mut figures = String::new();
-    for (name, of) in operations(a, b) {
-        let series =
-            [(a, "A", CLASSES[0]), (b, "B", CLASSES[1])].into_iter().filter_map(|(side, name, class)| {
-                Series::of((class, name), &side.latency, side.runs.iter().map(|run| &run.latency), of)
-            });
-        let series: Vec<Series<'_>> = series.collect();
-        let _ = writeln!(figures, "<h3>{name}</h3>\n<figure>{}</figure>", percentile_curve(&series));
-    }
-    if figures.is_empty() {
-        return String::new();
-    }
-    format!(
-        "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">Bold lines merge all runs of a \
-         side; thin lines are single runs. Shading spans the fastest to the slowest run. Where the \
-         shaded areas overlap, a single run cannot distinguish the sides.</p>\n{figures}</section>\n"
-    )
 }
 
 fn timelines(a: &RunSet, b: &RunSet) -> String {

@@ -14,12 +14,13 @@ use crate::report::quantile::{LADDER, SAMPLES_BEYOND_MIN, is_carried, value_ns};
 use crate::report::units;
 
 const HEIGHT: f64 = 470.0;
-const BAND: Band = Band { top: 34.0, bottom: 410.0 };
+/// More labels do not fit on the axis. Curves of more than 10^9 samples end at its edge.
+const NINES_MAX: f64 = 9.0;
 
 /// Points per decade: a step every few pixels.
 const STEPS_PER_NINE: u32 = 48;
 /// The same for the thin lines of single runs.
-const RUN_STEPS_PER_NINE: u32 = 16;
+const RUN_STEPS_PER_NINE: u32 = 12;
 /// Single runs that are drawn of one series; the band covers all.
 const RUNS_DRAWN_MAX: usize = 20;
 
@@ -60,7 +61,6 @@ pub(super) fn percentile_curve(series: &[Series<'_>]) -> String {
     if samples_max == 0 {
         return String::new();
     }
-    let nines = (samples_max as f64).log10().ceil().max(2.0);
     let smallest = series
         .iter()
         .filter(|series| !series.histogram.is_empty())
@@ -68,43 +68,90 @@ pub(super) fn percentile_curve(series: &[Series<'_>]) -> String {
         .min()
         .unwrap_or(1);
     let largest = series.iter().map(|series| series.histogram.max()).max().unwrap_or(1);
-    let across = Scale::linear((0.0, nines), (LEFT, RIGHT));
-    let range = log_range(smallest as f64, largest as f64);
-    let upward = Scale::logarithmic(range, BAND.upwards());
-
     let mut out = String::new();
-    frame::open(&mut out, HEIGHT, "Latency by percentile, both axes logarithmic");
-    frame::value_axis(&mut out, BAND, upward, &log_ticks(range, 3.4), "latency", frame::latency_label);
-    nines_axis(&mut out, across, nines as u32);
+    let axes = PercentileAxes::open(
+        &mut out,
+        HEIGHT,
+        (samples_max as f64).log10(),
+        (smallest as f64, largest as f64),
+    );
     for series in series {
-        band(&mut out, series, across, upward);
+        band(&mut out, series, axes);
     }
     let mut labels = Vec::new();
     for series in series.iter().filter(|series| !series.histogram.is_empty()) {
-        let end = draw(&mut out, series, across, upward);
-        labels.push(EndLabel { class: series.class, text: series.name.to_string(), y: end });
+        let (_, y) = draw(&mut out, series, axes, true);
+        labels.push(EndLabel { class: series.class, text: series.name.to_string(), y });
     }
-    frame::end_labels(&mut out, BAND, labels);
+    frame::end_labels(&mut out, axes.band, labels);
     frame::close(&mut out);
     out
 }
 
-fn nines_axis(out: &mut String, across: Scale, nines: u32) {
+/// The scales of a percentile chart.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PercentileAxes {
+    across: Scale,
+    upward: Scale,
+    /// The plot area.
+    pub(super) band: Band,
+}
+
+impl PercentileAxes {
+    /// Starts a chart and draws its grid.
+    pub(super) fn open(out: &mut String, height: f64, nines: f64, (low_ns, high_ns): (f64, f64)) -> Self {
+        let band = Band { top: 34.0, bottom: height - 60.0 };
+        let nines = nines.ceil().clamp(2.0, NINES_MAX);
+        let range = log_range(low_ns, high_ns);
+        let across = Scale::linear((0.0, nines), (LEFT, RIGHT));
+        let upward = Scale::logarithmic(range, band.upwards());
+        frame::open(out, height, "Latency by percentile, both axes logarithmic");
+        frame::value_axis(out, band, upward, &log_ticks(range, 3.4), "latency", frame::latency_label);
+        nines_axis(out, band, across, nines as u32);
+        Self { across, upward, band }
+    }
+}
+
+/// The position of a quantile on the horizontal axis: 2 for 0.99.
+pub(super) fn nines(quantile: f64) -> f64 {
+    -(1.0 - quantile).log10()
+}
+
+/// Joins precomputed quantiles and returns the end of the line.
+pub(super) fn draw_quantiles(
+    out: &mut String,
+    class: &str,
+    quantiles: &[(f64, f64)],
+    axes: PercentileAxes,
+) -> (f64, f64) {
+    /// A file may list thousands of quantiles.
+    const GAP_MIN: f64 = 7.0;
+    let mut points: Vec<_> = quantiles
+        .iter()
+        .rev()
+        .map(|&(quantile, ns)| (axes.across.at(nines(quantile)), axes.upward.at(ns)))
+        .collect();
+    points.dedup_by(|next, kept| kept.0 - next.0 < GAP_MIN);
+    frame::line(out, class, &points);
+    points.first().copied().unwrap_or((LEFT, axes.band.bottom))
+}
+
+fn nines_axis(out: &mut String, band: Band, across: Scale, nines: u32) {
     let median = (2_f64.log10(), "50 %".to_string());
     let ticks = (0..=nines).map(|nine| (f64::from(nine), nines_label(nine))).chain([median]);
     for (at, label) in ticks {
         let x = place(across.at(at));
-        let _ = write!(out, r#"<path class="grid" d="M{x} {}V{}"/>"#, BAND.top, BAND.bottom);
+        let _ = write!(out, r#"<path class="grid" d="M{x} {}V{}"/>"#, band.top, band.bottom);
         // What a small drawing has no room for.
         let side = if at == 0.0 || (nines > 5 && at >= 4.0 && at % 2.0 == 0.0) { " side" } else { "" };
-        let y = BAND.bottom + 19.0;
+        let y = band.bottom + 19.0;
         let _ = write!(out, r#"<text class="tick mid{side}" x="{x}" y="{y}">{label}</text>"#);
     }
     let _ = write!(
         out,
         r#"<text class="axis mid" x="{}" y="{}">percentile, spaced by 1 ∕ (1 − q)</text>"#,
         place((LEFT + RIGHT) / 2.0),
-        BAND.bottom + 46.0
+        band.bottom + 46.0
     );
 }
 
@@ -120,7 +167,8 @@ fn nines_label(nines: u32) -> String {
 
 /// Where the single runs lie: the area between the fastest and the slowest, and a line for each run,
 /// as far as every run's samples carry the percentile.
-fn band(out: &mut String, series: &Series<'_>, across: Scale, upward: Scale) {
+pub(super) fn band(out: &mut String, series: &Series<'_>, axes: PercentileAxes) {
+    let PercentileAxes { across, upward, .. } = axes;
     let Some(fewest) = series.runs.iter().map(|run| run.len()).filter(|samples| *samples > 0).min() else {
         return;
     };
@@ -152,17 +200,24 @@ fn band(out: &mut String, series: &Series<'_>, across: Scale, upward: Scale) {
     }
 }
 
-/// Returns where the curve ends.
-fn draw(out: &mut String, series: &Series<'_>, across: Scale, upward: Scale) -> f64 {
+/// Draws a curve and returns its end. Unless `detailed`, it has fewer points and no markers.
+pub(super) fn draw(
+    out: &mut String,
+    series: &Series<'_>,
+    axes: PercentileAxes,
+    detailed: bool,
+) -> (f64, f64) {
+    let PercentileAxes { across, upward, band } = axes;
+    let steps_per_nine = f64::from(if detailed { STEPS_PER_NINE } else { RUN_STEPS_PER_NINE });
     let samples = series.histogram.len();
     let point = |one_in: f64| {
         let value = value_ns(series.histogram, 1.0 - 1.0 / one_in) as f64;
         (across.at(one_in.log10()), upward.at(value))
     };
     let carried_end = (samples as f64 / SAMPLES_BEYOND_MIN as f64).max(1.0);
-    let steps = (carried_end.log10() * f64::from(STEPS_PER_NINE)) as u32;
+    let steps = (carried_end.log10().min(NINES_MAX) * steps_per_nine) as u32;
     let mut carried: Vec<(f64, f64)> =
-        (0..=steps).map(|step| point(10_f64.powf(f64::from(step) / f64::from(STEPS_PER_NINE)))).collect();
+        (0..=steps).map(|step| point(10_f64.powf(f64::from(step) / steps_per_nine))).collect();
     carried.push(point(carried_end));
     frame::line(out, series.class, &without_flat_middles(&carried));
 
@@ -178,10 +233,10 @@ fn draw(out: &mut String, series: &Series<'_>, across: Scale, upward: Scale) -> 
         .collect();
     let bridge: Vec<(f64, f64)> = carried.last().into_iter().chain(&thin).copied().collect();
     frame::line(out, &format!("{} uncarried", series.class), &bridge);
-    for (x, y) in &thin {
+    for (x, y) in thin.iter().filter(|_| detailed) {
         frame::hollow(out, series.class, *x, *y);
     }
-    for rung in LADDER.iter().filter(|rung| is_carried(samples, rung.one_in)) {
+    for rung in LADDER.iter().filter(|rung| detailed && is_carried(samples, rung.one_in)) {
         let (x, y) = point(rung.one_in as f64);
         let _ = write!(
             out,
@@ -193,7 +248,7 @@ fn draw(out: &mut String, series: &Series<'_>, across: Scale, upward: Scale) -> 
         frame::dot(out, series.class, x, y, 3.4);
         out.push_str("</g>");
     }
-    bridge.last().map_or(BAND.bottom, |(_, y)| *y)
+    bridge.last().copied().unwrap_or((LEFT, band.bottom))
 }
 
 /// Drops points between two others of the same height: the tail of a curve is steps.

@@ -102,26 +102,32 @@ pub(super) struct EndLabel {
     pub(super) y: f64,
 }
 
+/// Moves ascending label positions apart so that the labels do not overlap.
+pub(super) fn spread_labels(band: Band, wanted: impl Iterator<Item = f64>) -> Vec<f64> {
+    let mut positions: Vec<f64> = wanted.collect();
+    let mut lowest_free = band.top;
+    for y in &mut positions {
+        *y = y.max(lowest_free);
+        lowest_free = *y + LABEL_HEIGHT;
+    }
+    let mut highest_free = band.bottom + LABEL_HEIGHT / 2.0;
+    for y in positions.iter_mut().rev() {
+        *y = y.min(highest_free);
+        highest_free = *y - LABEL_HEIGHT;
+    }
+    positions
+}
+
 /// Places labels at the right edge, moved apart where their lines end close together.
 pub(super) fn end_labels(out: &mut String, band: Band, mut labels: Vec<EndLabel>) {
     labels.sort_by(|a, b| a.y.total_cmp(&b.y));
-    let mut lowest_free = band.top;
-    for label in &mut labels {
-        label.y = label.y.max(lowest_free);
-        lowest_free = label.y + LABEL_HEIGHT;
-    }
-    let mut highest_free = band.bottom + LABEL_HEIGHT / 2.0;
-    for label in labels.iter_mut().rev() {
-        label.y = label.y.min(highest_free);
-        highest_free = label.y - LABEL_HEIGHT;
-    }
-    for label in &labels {
+    for (label, y) in labels.iter().zip(spread_labels(band, labels.iter().map(|label| label.y))) {
         let _ = write!(
             out,
             r#"<text class="name {}" x="{}" y="{}" dy=".34em">{}</text>"#,
             label.class,
             RIGHT + 10.0,
-            place(label.y),
+            place(y),
             escaped(&label.text)
         );
     }

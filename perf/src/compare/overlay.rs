@@ -1,0 +1,178 @@
+//! The comparison of any number of sources. The first source is the baseline.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use super::comparability;
+use super::source::{Distribution, LatencySummary, Operation, Source, SourceFacts};
+use super::stats::Finding;
+use crate::report::Run;
+use crate::report::data::CheckVerdict;
+
+/// Keeps the page below its size limit.
+pub const SOURCES_MAX: usize = 64;
+
+/// What `--json` prints, and what the tables show.
+#[derive(Debug, Clone, Serialize)]
+pub struct OverlayDocument {
+    /// Version of this document.
+    pub schema_version: u32,
+    /// Always `overlay`.
+    pub kind: &'static str,
+    /// In command-line order.
+    pub sources: Vec<OverlayEntry>,
+    /// Reasons why the Ringlog runs are not directly comparable.
+    pub warnings: Vec<String>,
+    /// For each setting that differs, the ids of the sources that have each value.
+    pub differences: BTreeMap<String, BTreeMap<String, Vec<String>>>,
+    /// Repeats the comparison.
+    pub command_line: String,
+}
+
+/// The results of one source.
+#[derive(Debug, Clone, Serialize)]
+pub struct OverlayEntry {
+    /// `A`, `B` and so on.
+    pub id: String,
+    /// Its description.
+    #[serde(flatten)]
+    pub facts: SourceFacts,
+    /// Its row below each chart that it appears in.
+    pub latency_us: BTreeMap<Operation, LatencySummary>,
+    /// The paired test against the baseline, if both have enough comparable runs.
+    pub finding: Option<Finding>,
+    /// That test's result as a sentence.
+    pub verdict: Option<String>,
+}
+
+/// `A` to `Z`, then `AA`, as in a spreadsheet.
+pub fn source_id(index: usize) -> String {
+    let prefix = if index < 26 { String::new() } else { source_id(index / 26 - 1) };
+    format!("{prefix}{}", char::from(b'A' + (index % 26) as u8))
+}
+
+/// The operations to draw, each with its curves and the indexes of their sources.
+pub fn charts(sources: &[Source]) -> BTreeMap<Operation, Vec<(usize, &Distribution)>> {
+    let first = sources.iter().flat_map(|source| source.latency.keys()).min();
+    // Fetch latency includes waiting for new records, so it is of interest only if a source measured nothing else.
+    let show_fetch = sources.iter().any(|source| source.latency.keys().next() == Some(&Operation::Fetch));
+    let mut charts: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (index, source) in sources.iter().enumerate() {
+        for (operation, distribution) in &source.latency {
+            let chart = match operation {
+                Operation::Fetch if !show_fetch => continue,
+                Operation::Unknown => first.unwrap_or(operation),
+                known => known,
+            };
+            charts.entry(*chart).or_default().push((index, distribution));
+        }
+    }
+    charts
+}
+
+/// The sources' names without the directory that all unnamed sources share.
+pub fn short_names(sources: &[Source]) -> Vec<&str> {
+    let facts = || sources.iter().map(|source| &source.facts);
+    let paths: Vec<&str> = facts()
+        .filter(|facts| facts.name.starts_with(&facts.path))
+        .map(|facts| facts.path.trim_end_matches('/'))
+        .collect();
+    let first = paths.first().copied().unwrap_or_default();
+    let mut directories = first.rmatch_indices('/').map(|(at, _)| &first[..=at]);
+    let shared = directories.find(|dir| paths.iter().all(|path| path.starts_with(dir))).unwrap_or_default();
+    facts().map(|facts| facts.name.strip_prefix(shared).unwrap_or(&facts.name)).collect()
+}
+
+impl OverlayDocument {
+    /// Describes the sources, without verdicts.
+    pub fn new(sources: &[Source], command_line: String) -> Self {
+        let entry = |(index, (source, name)): (usize, (&Source, &str))| OverlayEntry {
+            id: source_id(index),
+            facts: SourceFacts { name: name.to_string(), ..source.facts.clone() },
+            latency_us: BTreeMap::new(),
+            finding: None,
+            verdict: None,
+        };
+        let mut entries: Vec<_> = sources.iter().zip(short_names(sources)).enumerate().map(entry).collect();
+        for (operation, curves) in charts(sources) {
+            for (index, distribution) in curves {
+                entries[index].latency_us.insert(operation, distribution.summary());
+            }
+        }
+        let runs: Vec<&Run> =
+            sources.iter().flat_map(|source| &source.runs).flat_map(|set| &set.runs).collect();
+        let comparability::Mismatches { blocking, tolerated } = comparability::mismatches(&runs);
+        let warnings = [tolerated, blocking].concat();
+        Self {
+            schema_version: 1,
+            kind: "overlay",
+            sources: entries,
+            warnings,
+            differences: differences(sources),
+            command_line,
+        }
+    }
+
+    /// The operations that have a chart.
+    pub fn operations(&self) -> BTreeSet<Operation> {
+        self.sources.iter().flat_map(|entry| entry.latency_us.keys().copied()).collect()
+    }
+
+    /// The ratio of a source's p99 to the baseline's. `None` for the baseline itself.
+    pub fn p99_ratio(&self, index: usize, operation: Operation) -> Option<f64> {
+        let p99 = |index: usize| self.sources[index].latency_us.get(&operation)?.p99;
+        Some(p99(index)? / p99(0)?).filter(|ratio| index > 0 && ratio.is_finite())
+    }
+
+    /// Verdicts, warnings and the sources' notes. A note that several sources share appears once.
+    pub fn notes(&self) -> Vec<String> {
+        let mut shared: Vec<(&String, Vec<&str>)> = Vec::new();
+        // Imports come first, so that a long list of invalid runs cannot displace their notes.
+        let (imports, native): (Vec<_>, Vec<_>) =
+            self.sources.iter().partition(|entry| entry.facts.runs.is_none());
+        for entry in imports.into_iter().chain(native) {
+            for note in &entry.facts.notes {
+                match shared.iter_mut().find(|(known, _)| *known == note) {
+                    Some((_, ids)) => ids.push(&entry.id),
+                    None => shared.push((note, vec![&entry.id])),
+                }
+            }
+        }
+        let verdicts = self
+            .sources
+            .iter()
+            .filter_map(|entry| Some(format!("{} against A: {}", entry.id, entry.verdict.as_ref()?)));
+        verdicts
+            .chain(self.warnings.iter().map(|warning| format!("Not directly comparable: {warning}.")))
+            .chain(shared.iter().map(|(note, ids)| format!("{}: {note}", ids.join(", "))))
+            .collect()
+    }
+
+    /// Whether any run lost, duplicated or corrupted records.
+    pub fn data_check_failed(&self) -> bool {
+        self.sources.iter().any(|entry| entry.facts.data_check == Some(CheckVerdict::Failed))
+    }
+
+    /// Whether any source is significantly slower than the baseline.
+    pub fn regressed(&self) -> bool {
+        self.sources.iter().any(|entry| entry.finding == Some(Finding::Slower))
+    }
+}
+
+fn differences(sources: &[Source]) -> BTreeMap<String, BTreeMap<String, Vec<String>>> {
+    let facts: Vec<_> = sources
+        .iter()
+        .enumerate()
+        .filter_map(|(index, source)| Some((index, comparability::facts(&source.runs.as_ref()?.runs))))
+        .collect();
+    let names: BTreeSet<&String> = facts.iter().flat_map(|(_, facts)| facts.keys()).collect();
+    let difference = |name: &String| {
+        let mut ids: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (index, facts) in &facts {
+            ids.entry(comparability::list_values(facts.get(name))).or_default().push(source_id(*index));
+        }
+        (ids.len() > 1).then(|| (name.clone(), ids))
+    };
+    names.into_iter().filter_map(difference).collect()
+}

@@ -1,0 +1,66 @@
+//! An overlay as text.
+
+use super::overlay::{OverlayDocument, OverlayEntry};
+use super::source::{LatencySummary, Operation, SourceFacts};
+use super::writer::TextFormat;
+use crate::report::data::CheckVerdict;
+use crate::report::units;
+
+/// The headings of [`fact_cells`].
+pub const FACT_HEADINGS: [&str; 4] = ["broker", "workload", "data check", "records/s"];
+
+/// The main facts of a source.
+pub fn fact_cells(facts: &SourceFacts) -> [String; 4] {
+    let check = facts.data_check.map(|verdict| match verdict {
+        CheckVerdict::Passed => "passed",
+        CheckVerdict::Failed => "FAILED",
+        CheckVerdict::NotChecked => "not checked",
+    });
+    [
+        facts.broker.clone(),
+        facts.workload.clone(),
+        check.map(str::to_string),
+        facts.records_per_s.map(units::count),
+    ]
+    .map(|cell| cell.unwrap_or_else(|| "unknown".to_string()))
+}
+
+/// The sources, one table per operation, and the notes.
+pub fn render(document: &OverlayDocument, format: TextFormat) -> String {
+    let row = |entry: &OverlayEntry| {
+        let caveat = entry.facts.caveat.map(|caveat| format!(" ({caveat})")).unwrap_or_default();
+        [format!("{} {}{caveat}", entry.id, entry.facts.name)]
+            .into_iter()
+            .chain(fact_cells(&entry.facts))
+            .collect()
+    };
+    let mut out = format.heading("Compared results");
+    out += &format.table(&[&[""], &FACT_HEADINGS[..]].concat(), 4, document.sources.iter().map(row));
+    for operation in document.operations() {
+        out += &format.heading(operation.title());
+        out += &latency_table(document, operation, format);
+    }
+    out + &format.notes(&document.notes())
+}
+
+fn latency_table(document: &OverlayDocument, operation: Operation, format: TextFormat) -> String {
+    let row = |(index, entry): (usize, &OverlayEntry)| {
+        let summary = entry.latency_us.get(&operation)?;
+        // Names would not fit into 80 columns.
+        let name = if format == TextFormat::Plain {
+            entry.id.clone()
+        } else {
+            format!("{} {}", entry.id, entry.facts.name)
+        };
+        let mut cells = vec![Some(name)];
+        cells.extend(summary.values().map(|us| us.map(|us| units::with_unit(us, "us"))));
+        cells.extend([
+            summary.count.map(units::grouped),
+            document.p99_ratio(index, operation).map(units::change),
+        ]);
+        Some(cells.into_iter().map(|cell| cell.unwrap_or_else(|| "–".to_string())).collect())
+    };
+    let headings =
+        [&[""][..], &LatencySummary::COLUMNS.map(|(_, heading)| heading), &["samples", "p99 vs A"]].concat();
+    format.table(&headings, 1, document.sources.iter().enumerate().filter_map(row))
+}

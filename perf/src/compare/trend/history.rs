@@ -1,0 +1,85 @@
+//! Finds the runs below a directory. Only `report.json` is read, so an archive need not keep histograms.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+
+use crate::report::data::SCHEMA_VERSION;
+use crate::report::folder;
+use crate::report::json::RunReport;
+use crate::report::run::is_run;
+
+/// Enough for layouts such as `BRANCH/DATE/WORKLOAD/RUN`. It also ends symbolic link cycles.
+const DEPTH_MAX: usize = 4;
+/// Bounds memory: all reports are held at once.
+const RUNS_MAX: usize = 20_000;
+const REPORT_BYTES_MAX: u64 = 64 << 20;
+
+/// The runs of a directory.
+#[derive(Debug, Default)]
+pub struct RunHistory {
+    /// Each run's directory and report, oldest first.
+    pub runs: Vec<(PathBuf, RunReport)>,
+    /// What could not be read.
+    pub warnings: Vec<String>,
+}
+
+impl RunHistory {
+    /// Reads all reports below `dir`.
+    ///
+    /// # Errors
+    /// The directory has no readable run, or too many.
+    pub fn read(dir: &Path) -> anyhow::Result<Self> {
+        let mut history = Self::default();
+        history.visit(dir, 0, &mut BTreeSet::new())?;
+        let reason = history
+            .warnings
+            .first()
+            .map_or("no report.json was found in it or its subdirectories", String::as_str);
+        ensure!(!history.runs.is_empty(), "{} contains no run: {reason}", dir.display());
+        ensure!(history.runs.len() <= RUNS_MAX, "{} contains more than {RUNS_MAX} runs", dir.display());
+        history.runs.sort_by_key(|(_, report)| report.started_unix_ms);
+        Ok(history)
+    }
+
+    /// `seen` keeps a link such as `latest` from counting a run twice.
+    fn visit(&mut self, dir: &Path, depth: usize, seen: &mut BTreeSet<PathBuf>) -> anyhow::Result<()> {
+        let failed = || format!("cannot list {}", dir.display());
+        if depth > DEPTH_MAX
+            || self.runs.len() > RUNS_MAX
+            || !seen.insert(dir.canonicalize().with_context(failed)?)
+        {
+            return Ok(());
+        }
+        if is_run(dir) {
+            self.runs.push((dir.to_path_buf(), read_report(&folder::current(dir, "report.json"))?));
+            return Ok(());
+        }
+        let entries =
+            fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>).with_context(failed)?;
+        let visible = entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+        let mut children: Vec<PathBuf> =
+            visible.map(fs::DirEntry::path).filter(|path| path.is_dir()).collect();
+        children.sort_by_cached_key(|path| (path.is_symlink(), path.clone()));
+        for child in children {
+            if let Err(error) = self.visit(&child, depth + 1, seen) {
+                self.warnings.push(format!("{error:#} (skipped)"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn read_report(path: &Path) -> anyhow::Result<RunReport> {
+    let report: RunReport = serde_json::from_str(&crate::text::read(path, REPORT_BYTES_MAX)?)
+        .with_context(|| format!("{} is not a Ringlog report", path.display()))?;
+    ensure!(
+        report.schema_version == SCHEMA_VERSION,
+        "{} has unsupported schema version {}",
+        path.display(),
+        report.schema_version
+    );
+    Ok(RunReport { intervals: Vec::new(), disk: None, ..report })
+}

@@ -1,0 +1,13 @@
+//! Runs over time, for `ringlog report trend`.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | [`history`] | Finds and reads the reports below a directory |
+//! | [`series`] | Groups comparable runs and builds the JSON document |
+//! | [`detector`] | Marks regressions and improvements in one metric |
+//! | [`text`] | Terminal and Markdown output |
+
+pub mod detector;
+pub mod history;
+pub mod series;
+pub mod text;

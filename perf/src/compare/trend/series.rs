@@ -1,0 +1,222 @@
+//! Groups comparable runs into series and assesses each run against the earlier runs of its series.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::detector::{Assessment, ChangeDetector, TrendChange};
+use super::history::RunHistory;
+use crate::compare::comparability;
+use crate::compare::metric::{self, METRICS, MetricSpec};
+use crate::compare::source::caveat;
+use crate::report::data::Verdict;
+use crate::report::json::RunReport;
+
+/// Plotted in addition to the default primary metrics.
+const INFORMATIONAL: [&str; 2] = ["produce_p50", "end_to_end_p99"];
+
+/// The user's choices.
+#[derive(Debug, Clone, Default)]
+pub struct TrendOptions {
+    /// Metrics that determine the verdict; empty for the defaults.
+    pub metrics: Vec<String>,
+    /// The smallest change that is marked, as a share.
+    pub threshold: f64,
+    /// Group runs by workload name alone.
+    pub force: bool,
+}
+
+/// What `--json` prints.
+#[derive(Debug, Clone, Serialize)]
+pub struct TrendDocument {
+    /// Version of this document.
+    pub schema_version: u32,
+    /// Always `trend`.
+    pub kind: &'static str,
+    /// The smallest change that is marked, as a share.
+    pub threshold: f64,
+    /// Failing series first, then the most recent.
+    pub series: Vec<TrendSeries>,
+    /// Reports that could not be read.
+    pub warnings: Vec<String>,
+}
+
+/// The state of a series' latest run, most serious first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TrendStatus {
+    /// Its data check failed.
+    DataCheckFailed,
+    /// A primary metric regressed.
+    Regression,
+    /// No primary metric regressed.
+    NoRegression,
+    /// It is partial, lacks the primary metrics, or has too few predecessors.
+    NoVerdict,
+}
+
+/// Comparable runs, oldest first.
+#[derive(Debug, Clone, Serialize)]
+pub struct TrendSeries {
+    /// Name of the workload.
+    pub workload: String,
+    /// The properties that separate it from other series of the same workload.
+    pub variant: BTreeMap<String, String>,
+    /// The state of its latest run.
+    pub status: TrendStatus,
+    /// At least one.
+    pub runs: Vec<TrendRun>,
+    /// The primary metrics, and the informational ones that were measured.
+    pub metrics: Vec<TrendMetric>,
+}
+
+/// One run of a series.
+#[derive(Debug, Clone, Serialize)]
+pub struct TrendRun {
+    /// Its directory, relative to the one that was searched.
+    pub name: String,
+    /// Its directory.
+    pub path: String,
+    /// Start of the measurement.
+    pub started_unix_ms: u64,
+    /// Name and version of the broker.
+    pub broker: String,
+    /// `invalid`, `partial` or `data check failed`.
+    pub caveat: Option<&'static str>,
+}
+
+/// One metric over the runs of a series.
+#[derive(Debug, Clone, Serialize)]
+pub struct TrendMetric {
+    /// Its name for `--metric`.
+    pub metric: &'static str,
+    /// Its name for display.
+    pub label: String,
+    /// Unit of its values.
+    pub unit: String,
+    /// Whether it determines the verdict.
+    pub primary: bool,
+    /// One per run; `None` if the run lacks the metric.
+    pub points: Vec<Option<TrendPoint>>,
+}
+
+/// One metric of one run.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub struct TrendPoint {
+    /// The measured value.
+    pub value: f64,
+    /// `None` without a baseline, and for runs that are partial or failed their data check.
+    pub assessment: Option<Assessment>,
+}
+
+impl TrendPoint {
+    /// How it relates to its baseline, if it has one.
+    pub fn change(&self) -> Option<TrendChange> {
+        self.assessment.map(|assessment| assessment.change)
+    }
+}
+
+impl TrendMetric {
+    /// The point of the latest run.
+    pub fn latest(&self) -> Option<TrendPoint> {
+        *self.points.last()?
+    }
+}
+
+impl TrendDocument {
+    /// Analyses the runs that were found below `root`.
+    pub fn new(root: &Path, history: &RunHistory, options: &TrendOptions) -> Self {
+        let mut workloads: BTreeMap<&str, BTreeMap<_, Vec<_>>> = BTreeMap::new();
+        for run @ (_, report) in &history.runs {
+            let key = if options.force { BTreeMap::new() } else { comparability::series_key(report) };
+            workloads.entry(&report.workload).or_default().entry(key).or_default().push(run);
+        }
+        let mut all = Vec::new();
+        for groups in workloads.values() {
+            for (key, runs) in groups {
+                let mut variant = key.clone();
+                variant.retain(|name, value| groups.keys().any(|other| other.get(name) != Some(&*value)));
+                all.push(TrendSeries { variant, ..series(root, runs, options) });
+            }
+        }
+        all.sort_by_key(|series| (series.status, Reverse(series.runs.last().map(|run| run.started_unix_ms))));
+        Self {
+            schema_version: 1,
+            kind: "trend",
+            threshold: options.threshold,
+            series: all,
+            warnings: history.warnings.clone(),
+        }
+    }
+
+    /// The most serious state of any series.
+    pub fn status(&self) -> TrendStatus {
+        self.series.iter().map(|series| series.status).min().unwrap_or(TrendStatus::NoVerdict)
+    }
+}
+
+fn series(root: &Path, runs: &[&(PathBuf, RunReport)], options: &TrendOptions) -> TrendSeries {
+    let reports: Vec<_> = runs.iter().map(|(_, report)| (report, metric::report(report))).collect();
+    let defaults =
+        metric::default_primary(runs.iter().any(|(_, report)| report.produce.response_us.is_some()));
+    let chosen = if options.metrics.is_empty() { &defaults } else { &options.metrics };
+    let mut metrics = Vec::new();
+    for (name, spec) in METRICS.iter() {
+        let primary = chosen.iter().any(|chosen| chosen == name);
+        let measured = || reports.iter().any(|(_, json)| spec.of(json).is_some());
+        if primary || (options.metrics.is_empty() && INFORMATIONAL.contains(name) && measured()) {
+            let points = points(spec, &reports, options.threshold);
+            metrics.push(TrendMetric {
+                metric: name,
+                label: spec.label.clone(),
+                unit: spec.unit.clone(),
+                primary,
+                points,
+            });
+        }
+    }
+    metrics.sort_by_key(|metric| (!metric.primary, metric.unit != "us"));
+    let describe = |(dir, report): &(PathBuf, RunReport)| TrendRun {
+        name: dir.strip_prefix(root).ok().filter(|_| dir != root).unwrap_or(dir).display().to_string(),
+        path: dir.display().to_string(),
+        started_unix_ms: report.started_unix_ms,
+        broker: report.broker.name.clone(),
+        caveat: caveat(&[report]),
+    };
+    let (_, latest) = runs[runs.len() - 1];
+    TrendSeries {
+        workload: latest.workload.clone(),
+        variant: BTreeMap::new(),
+        status: status(latest, &metrics),
+        runs: runs.iter().copied().map(describe).collect(),
+        metrics,
+    }
+}
+
+/// Invalid runs are assessed, because a regression can itself invalidate a run by making it miss its rate.
+fn points(spec: &MetricSpec, reports: &[(&RunReport, Value)], threshold: f64) -> Vec<Option<TrendPoint>> {
+    let mut detector = ChangeDetector::new(spec.better, threshold);
+    let point = |(report, json): &(&RunReport, Value)| {
+        let value = spec.of(json)?;
+        let excluded = report.partial || report.verdict == Verdict::DataCheckFailed;
+        Some(TrendPoint { value, assessment: if excluded { None } else { detector.observe(value) } })
+    };
+    reports.iter().map(point).collect()
+}
+
+fn status(latest: &RunReport, metrics: &[TrendMetric]) -> TrendStatus {
+    let changes: Vec<_> =
+        metrics.iter().filter(|metric| metric.primary).map(|metric| metric.latest()?.change()).collect();
+    if latest.verdict == Verdict::DataCheckFailed {
+        TrendStatus::DataCheckFailed
+    } else if changes.contains(&Some(TrendChange::Regression)) {
+        TrendStatus::Regression
+    } else if changes.contains(&None) {
+        TrendStatus::NoVerdict
+    } else {
+        TrendStatus::NoRegression
+    }
+}

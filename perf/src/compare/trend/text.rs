@@ -1,0 +1,93 @@
+//! A trend as text. The page uses the same phrases.
+
+use super::detector::{BASELINE_RUNS_MIN, TrendChange};
+use super::series::{TrendDocument, TrendMetric, TrendPoint, TrendSeries, TrendStatus};
+use crate::compare::writer::TextFormat;
+use crate::report::{calendar, units};
+
+/// A table lists this many recent runs, and as many earlier runs with a regression.
+const RECENT_RUNS: usize = 10;
+
+/// A status as a headline.
+pub fn headline(status: TrendStatus) -> &'static str {
+    match status {
+        TrendStatus::DataCheckFailed => "DATA CHECK FAILED",
+        TrendStatus::Regression => "REGRESSION",
+        TrendStatus::NoRegression => "NO REGRESSION",
+        TrendStatus::NoVerdict => "NO VERDICT",
+    }
+}
+
+/// The size of a series, what sets it apart, and the state of its latest run.
+pub fn describe(series: &TrendSeries) -> String {
+    let mut parts =
+        vec![format!("{} run{}", series.runs.len(), if series.runs.len() == 1 { "" } else { "s" })];
+    parts.extend(series.variant.iter().map(|(name, value)| format!("{name}: {value}")));
+    parts.push(format!("latest run: {}", headline(series.status)));
+    if series.status == TrendStatus::NoVerdict {
+        parts.push(format!(
+            "a verdict needs the primary metrics of a complete run and of {BASELINE_RUNS_MIN} earlier ones"
+        ));
+    }
+    parts.join(" · ")
+}
+
+/// For a marked point, a phrase such as `regression +20.0 %`.
+pub fn mark(point: &TrendPoint) -> Option<String> {
+    let assessment = point.assessment?;
+    let name = match assessment.change {
+        TrendChange::Regression => "regression",
+        TrendChange::Improvement => "improvement",
+        TrendChange::NoChange => return None,
+    };
+    Some(format!("{name} {}", units::change(point.value / assessment.baseline)))
+}
+
+/// The indexes of the runs to list, newest first.
+pub fn listed_runs(series: &TrendSeries) -> impl Iterator<Item = usize> {
+    let regressed = |index: &usize| {
+        series
+            .metrics
+            .iter()
+            .filter_map(|metric| metric.points[*index]?.change())
+            .any(|change| change == TrendChange::Regression)
+    };
+    let recent = series.runs.len().saturating_sub(RECENT_RUNS);
+    (recent..series.runs.len()).rev().chain((0..recent).rev().filter(regressed).take(RECENT_RUNS))
+}
+
+/// The verdict and one table per series.
+pub fn render(document: &TrendDocument, format: TextFormat) -> String {
+    let mut out = format.heading(&format!("Trend: {}", headline(document.status())));
+    out += &format.notes(&document.warnings);
+    for series in &document.series {
+        out += &format.heading(&format!("{} · {}", series.workload, describe(series)));
+        let labels: Vec<String> = series
+            .metrics
+            .iter()
+            .map(|metric| format!("{}{}", if metric.primary { "* " } else { "" }, metric.label))
+            .collect();
+        let headings: Vec<&str> =
+            ["run", "started (UTC)"].into_iter().chain(labels.iter().map(String::as_str)).collect();
+        out += &format.table(&headings, 2, listed_runs(series).map(|index| row(series, index)));
+    }
+    out + &format.notes(&[
+        "Primary metrics (*) determine the verdict. Tables list the latest runs and earlier regressions."
+            .to_string(),
+    ])
+}
+
+fn row(series: &TrendSeries, index: usize) -> Vec<String> {
+    let run = &series.runs[index];
+    let annotated = |text: &str, note: Option<&str>| {
+        note.map_or_else(|| text.to_string(), |note| format!("{text} ({note})"))
+    };
+    let cell = |metric: &TrendMetric| match &metric.points[index] {
+        Some(point) => annotated(&units::with_unit(point.value, &metric.unit), mark(point).as_deref()),
+        None => "–".to_string(),
+    };
+    [annotated(&run.name, run.caveat), calendar::date_and_time(run.started_unix_ms).join(" ")]
+        .into_iter()
+        .chain(series.metrics.iter().map(cell))
+        .collect()
+}

@@ -1,0 +1,234 @@
+//! `ringlog report compare` and `ringlog report trend`.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+
+use super::page;
+use super::terminal::Screen;
+use crate::bench::describe::quoted;
+use crate::bench::quantity::Fraction;
+use crate::compare::import::{self, InputArgument, TimeUnit};
+use crate::compare::overlay::{OverlayDocument, SOURCES_MAX};
+use crate::compare::runs::RunSetError;
+use crate::compare::source::Source;
+use crate::compare::trend::history::RunHistory;
+use crate::compare::trend::series::{TrendDocument, TrendOptions, TrendStatus};
+use crate::compare::writer::TextFormat;
+use crate::compare::{self, CompareError, CompareOptions, overlay_text, text, trend};
+use crate::default_dirs;
+use crate::exit::{self, UsageError};
+
+pub(super) const COMPARE_HELP: &str = "\
+Name an input with NAME=PATH. Options for one log follow its path: FILE#tag=READ,unit=us,as=end_to_end.
+
+Two directories get a verdict: faster, slower or no change found. It needs five pairs of runs, in chronological order.
+A change is reported if its 95 % confidence interval excludes zero and it exceeds the machine's noise floor.
+More inputs, imported files or --overlay give an overlay, which never exits with 3 or 6.
+
+Exit codes: 0 no regression · 3 runs not comparable · 5 a data check failed · 6 too few pairs · 10 regression";
+
+pub(super) const TREND_HELP: &str = "\
+Comparable runs form a series. From its fourth run on, a run is marked if it lies outside the range expected from earlier runs.
+
+Exit codes, for the latest run of each series: 0 no regression · 5 a data check failed · 10 regression";
+
+#[derive(Args, Clone, Debug)]
+pub(super) struct CompareArgs {
+    /// Baseline: a run directory, a directory of runs, an HdrHistogram log or an OpenMessaging Benchmark result
+    a: PathBuf,
+    /// Inputs to compare with the baseline
+    #[arg(required_unless_present = "overlay")]
+    b: Vec<PathBuf>,
+    /// Metric that determines the verdict; may be repeated [default: throughput and produce_p99]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    metric: Vec<String>,
+    /// Compare even if machines, loads or durability modes differ, or a data check failed
+    #[arg(long)]
+    force: bool,
+    /// Show one or two inputs as an overlay, without requiring a verdict
+    #[arg(long)]
+    overlay: bool,
+    /// Unit of the values in HdrHistogram logs from other tools [default: ns]
+    #[arg(long, value_name = "UNIT")]
+    hlog_unit: Option<TimeUnit>,
+    /// Directory of saved noise floors [default: ~/.local/share/ringlog/noise and perf/noise]
+    #[arg(long, value_name = "DIR")]
+    noise: Option<PathBuf>,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Args, Clone, Debug)]
+pub(super) struct TrendArgs {
+    /// Directory of runs; it is searched four levels deep
+    dir: PathBuf,
+    /// Metric that determines the verdict; may be repeated [default: throughput and produce_p99]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    metric: Vec<String>,
+    /// Smallest change that is marked
+    #[arg(long, value_name = "SHARE", default_value = "5%")]
+    threshold: Fraction,
+    /// Put all runs of a workload in one series, even if machines, targets or loads differ
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Args, Clone, Debug)]
+struct OutputArgs {
+    /// Print the result as JSON
+    #[arg(long, conflicts_with = "markdown")]
+    json: bool,
+    /// Print the result as Markdown
+    #[arg(long)]
+    markdown: bool,
+    /// Write a self-contained HTML page with charts
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+}
+
+impl OutputArgs {
+    /// `render` receives the page's directory.
+    fn write_page(&self, render: impl FnOnce(&Path) -> String) -> anyhow::Result<()> {
+        let Some(file) = &self.html else { return Ok(()) };
+        // Catches `--html *.hlog`, where the page's name was forgotten.
+        if file.exists()
+            && file.extension().is_some_and(|extension| extension == "hlog" || extension == "json")
+        {
+            return Err(UsageError::new(format!(
+                "--html would overwrite {}; name an .html file",
+                file.display()
+            ))
+            .into());
+        }
+        std::fs::write(file, render(file.parent().unwrap_or(Path::new(""))))
+            .with_context(|| format!("cannot write {}", file.display()))
+    }
+
+    fn print(
+        &self,
+        document: &impl Serialize,
+        render: impl FnOnce(TextFormat) -> String,
+    ) -> anyhow::Result<()> {
+        let text = if self.json {
+            serde_json::to_string_pretty(document)? + "\n"
+        } else if self.markdown {
+            render(TextFormat::Markdown)
+        } else {
+            render(TextFormat::Plain)
+        };
+        Ok(std::io::stdout().write_all(text.as_bytes())?)
+    }
+
+    /// Tells a reader at a terminal where the charts are.
+    fn mention_page(&self) {
+        match &self.html {
+            _ if self.json || self.markdown => {}
+            Some(file) => eprintln!("charts: {}", file.display()),
+            None => eprintln!("Add --html FILE for a page with charts."),
+        }
+    }
+}
+
+pub(super) fn run_compare(args: &CompareArgs) -> anyhow::Result<u8> {
+    let sources = read_sources(args)?;
+    let options = CompareOptions {
+        metrics: args.metric.clone(),
+        force: args.force,
+        deliberate: false,
+        command_line: command_line(args),
+    };
+    let stores = args.noise.as_ref().map_or_else(default_dirs::all_noise, |store| vec![store.clone()]);
+    let ([Source { runs: Some(a), .. }, Source { runs: Some(b), .. }], false) = (&sources[..], args.overlay)
+    else {
+        return show_overlay(args, &sources, &compare::compare_sources(&sources, &stores, &options)?);
+    };
+    let document = match compare::answer(a, b, &stores, options) {
+        Err(error)
+            if matches!(error.downcast_ref(), Some(CompareError::Unlike(_) | CompareError::Broken(_))) =>
+        {
+            let overlay = OverlayDocument::new(&sources, command_line(args));
+            args.output.write_page(|here| page::overlay(&overlay, &sources, here))?;
+            match &args.output.html {
+                Some(file) => eprintln!("charts without a verdict: {}", file.display()),
+                None => eprintln!("Add --overlay to see these runs side by side without a verdict."),
+            }
+            return Err(error);
+        }
+        result => result?,
+    };
+    args.output.write_page(|here| page::comparison(&document, a, b, here))?;
+    args.output.print(&document, |format| match format {
+        TextFormat::Markdown => text::markdown(&document),
+        TextFormat::Plain => text::terminal(&document, Screen::output()),
+    })?;
+    Ok(document.exit_code())
+}
+
+fn show_overlay(args: &CompareArgs, sources: &[Source], document: &OverlayDocument) -> anyhow::Result<u8> {
+    args.output.write_page(|here| page::overlay(document, sources, here))?;
+    args.output.print(document, |format| overlay_text::render(document, format))?;
+    args.output.mention_page();
+    if document.data_check_failed() && !args.force {
+        return Ok(exit::DATA_CHECK);
+    }
+    Ok(if document.regressed() { exit::REGRESSION } else { 0 })
+}
+
+fn read_sources(args: &CompareArgs) -> anyhow::Result<Vec<Source>> {
+    let mut sources = Vec::new();
+    for argument in [&args.a].into_iter().chain(&args.b) {
+        let read = InputArgument::parse(argument).and_then(|input| import::read(&input, args.hlog_unit));
+        sources.extend(read.map_err(input_error)?);
+        if sources.len() > SOURCES_MAX {
+            let message = format!(
+                "at most {SOURCES_MAX} inputs and log tags can be compared; for more runs, use `ringlog report trend`"
+            );
+            return Err(UsageError::new(message).into());
+        }
+    }
+    Ok(sources)
+}
+
+/// A run that cannot be loaded is a failure. Any other unusable input is a usage error.
+pub(super) fn input_error(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast_ref() {
+        Some(RunSetError::Run(_) | RunSetError::TooMany { .. }) => error,
+        _ => UsageError::because(error).into(),
+    }
+}
+
+fn command_line(args: &CompareArgs) -> String {
+    let path = |path: &PathBuf| quoted(&path.to_string_lossy());
+    let mut words = vec!["ringlog report compare".to_string(), path(&args.a)];
+    words.extend(args.b.iter().map(path));
+    words.extend(args.metric.iter().map(|name| format!("--metric {name}")));
+    words.extend(args.force.then(|| "--force".to_string()));
+    words.extend(args.overlay.then(|| "--overlay".to_string()));
+    words.extend(
+        args.hlog_unit.and_then(|unit| Some(format!("--hlog-unit {}", unit.to_possible_value()?.get_name()))),
+    );
+    words.extend(args.noise.iter().map(|store| format!("--noise {}", path(store))));
+    words.join(" ")
+}
+
+pub(super) fn run_trend(args: &TrendArgs) -> anyhow::Result<u8> {
+    compare::check_metrics(&args.metric)?;
+    let history = RunHistory::read(&args.dir).map_err(UsageError::because)?;
+    let options =
+        TrendOptions { metrics: args.metric.clone(), threshold: args.threshold.0, force: args.force };
+    let document = TrendDocument::new(&args.dir, &history, &options);
+    args.output.write_page(|here| page::trend(&document, here))?;
+    args.output.print(&document, |format| trend::text::render(&document, format))?;
+    args.output.mention_page();
+    Ok(match document.status() {
+        TrendStatus::DataCheckFailed => exit::DATA_CHECK,
+        TrendStatus::Regression => exit::REGRESSION,
+        TrendStatus::NoRegression | TrendStatus::NoVerdict => 0,
+    })
+}

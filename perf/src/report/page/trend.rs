@@ -1,0 +1,104 @@
+//! The page of `ringlog report trend`.
+
+use std::fmt::Write;
+use std::path::Path;
+
+use super::facts::{self, shortened};
+use super::html::{escaped, figure};
+use super::listing::{note_list, run_link, table};
+use super::shell::{self, PAGE_BYTES_MAX};
+use super::trend_chart::{self, RUNS_DRAWN_MAX};
+use crate::compare::trend::detector::{BASELINE_RUNS_MAX, BASELINE_RUNS_MIN};
+use crate::compare::trend::series::{TrendDocument, TrendSeries, TrendStatus};
+use crate::compare::trend::text::{describe, headline, listed_runs, mark};
+use crate::report::{calendar, units};
+
+const NAME_MAX: usize = 100;
+const DESCRIPTION_MAX: usize = 600;
+
+/// Renders the page for the directory `here`, from which it links to the runs.
+pub fn page(document: &TrendDocument, here: &Path) -> String {
+    let mut sections = vec![header(document), note_list(&document.warnings)];
+    for (index, series) in document.series.iter().enumerate() {
+        let html = section(index, series, here);
+        // The remainder is for the style sheet and for the labels that `shell` adds to table cells.
+        if sections.iter().chain([&html]).map(String::len).sum::<usize>() > PAGE_BYTES_MAX / 4 * 3 {
+            let omitted = document.series.len() - index;
+            sections.push(note_list(&[format!(
+                "{omitted} more series do not fit on this page. Use --json, or pass a subdirectory."
+            )]));
+            break;
+        }
+        sections.push(html);
+    }
+    sections.push(method(document));
+    shell::html("Trend · ringlog", &sections)
+}
+
+fn header(document: &TrendDocument) -> String {
+    let class = match document.status() {
+        TrendStatus::DataCheckFailed | TrendStatus::Regression => "bad",
+        TrendStatus::NoRegression => "good",
+        TrendStatus::NoVerdict => "warn",
+    };
+    format!(
+        "<header>\n<div>\n<p class=\"over\">Ringlog trend</p>\n<h1>Runs over time</h1>\n<p class=\"sub\">Red diamonds are \
+         regressions and green dots are improvements. Shading is the range expected from earlier runs.</p>\n</div>\n\
+         <div>{}</div>\n</header>\n",
+        facts::term(
+            "Verdict",
+            &format!("<span class=\"badge {class}\">{}</span>", headline(document.status()))
+        )
+    )
+}
+
+fn section(index: usize, series: &TrendSeries, here: &Path) -> String {
+    let plotted = series.metrics.iter().filter(|_| series.runs.len() > 1);
+    let charts: String = plotted.map(|metric| trend_chart::chart(&series.runs, metric)).collect();
+    let labels: Vec<&str> = series.metrics.iter().map(|metric| metric.label.as_str()).collect();
+    let rows: String = listed_runs(series).map(|run| row(index, series, run, here)).collect();
+    format!(
+        "<section class=\"series\">\n<h2>{}</h2>\n<p class=\"lead\">{}</p>\n{charts}<h3>Latest runs and earlier regressions</h3>\n{}</section>\n",
+        escaped(&shortened(&series.workload, NAME_MAX)),
+        escaped(&shortened(&describe(series), DESCRIPTION_MAX)),
+        table("", &["run", "started (UTC)", "broker"], &labels, &rows)
+    )
+}
+
+fn row(series_index: usize, series: &TrendSeries, index: usize, here: &Path) -> String {
+    let run = &series.runs[index];
+    let mut out = format!(
+        "<tr><td>{} <span class=\"chip\">{}</span></td><td>{}</td><td>{}</td>",
+        run_link(here, &run.path, &shortened(&run.name, NAME_MAX)),
+        run.caveat.unwrap_or_default(),
+        calendar::date_and_time(run.started_unix_ms).join(" "),
+        escaped(&shortened(&run.broker, NAME_MAX))
+    );
+    for (column, metric) in series.metrics.iter().enumerate() {
+        let cell = metric.points[index].map(|point| {
+            let key = format!("series.{series_index}.metrics.{column}.points.{index}.value");
+            let mark = mark(&point)
+                .map(|text| format!("<small class=\"{}\">{text}</small>", trend_chart::class(&point)));
+            figure(&key, point.value, &units::with_unit(point.value, &metric.unit))
+                + &mark.unwrap_or_default()
+        });
+        let _ = write!(out, "<td class=\"num\">{}</td>", cell.as_deref().unwrap_or("–"));
+    }
+    out + "</tr>\n"
+}
+
+fn method(document: &TrendDocument) -> String {
+    let threshold = units::percent(document.threshold);
+    let entries = [
+        ("Series", format!("Runs share a series if their workload, load, durability, machine and target match, or with --force \
+            their workload alone. Charts show the last {RUNS_DRAWN_MAX} runs in chronological order.")),
+        ("Expected range", format!("The 98 % prediction interval of the previous {BASELINE_RUNS_MIN} to {BASELINE_RUNS_MAX} \
+            unmarked runs, and at least ±{threshold}. After {BASELINE_RUNS_MIN} consecutive marks in one direction, those runs \
+            become the baseline.")),
+        ("Verdict", "The latest run of each series determines the verdict; informational metrics do not count. One run is weak \
+            evidence, so confirm a regression with ringlog bench compare.".to_string()),
+        ("Hollow points", "These runs are invalid or partial, or failed their data check. Only the invalid ones are assessed, \
+            because a regression can itself make a run miss its rate.".to_string()),
+    ];
+    facts::explained("How regressions are marked", &entries)
+}
