@@ -1,6 +1,6 @@
 //! A record batch that is laid out once and patched for each use.
 //!
-//! With values of one size, record `i` lies at the same place in every batch, so a used image is
+//! With values of one size, record `i` lies at the same place in every batch, so a used template is
 //! refilled by writing 24 bytes (and a key) per record and one checksum: the payload stays where
 //! it is, and no byte is copied but by the kernel.
 //!
@@ -16,28 +16,48 @@
 //! | value length, value | varint, a [`Stamp`] and payload |
 //! | header count | varint 0 |
 
-use engine::record::{Codec, HEADER_BYTES, LOG_OVERHEAD, MAGIC};
+use std::io::Write;
 
-use super::plan::Payload;
+use engine::record::{Codec, Deflater, HEADER_BYTES, LOG_OVERHEAD, MAGIC};
+use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
+
+use super::plan::{Payload, Plan};
 use super::random::Random;
 use super::stamp::{STAMP_BYTES, Stamp};
 
 /// Bytes of a key, where keys are sent: a number, little-endian.
 pub(super) const KEY_BYTES: usize = 8;
 
+/// Bounds the memory of the payload pool when values are large.
+const POOL_BYTES_MAX: usize = 64 << 20;
+
 /// The bit among a batch's attributes.
 const TRANSACTIONAL: i16 = 1 << 4;
 
-/// What all images of a run have in common: the bytes that fill values.
+/// The payloads that follow the stamps. Record `n` of a batch has payload `n` modulo the pool size.
 #[derive(Debug)]
 pub(super) struct Filler {
     bytes: Vec<u8>,
+    pool: usize,
+    /// The distance between the starts of two payloads.
+    stride: usize,
 }
 
 impl Filler {
-    /// Payload for values of up to `value_bytes_max`.
-    pub(super) fn new(value_bytes_max: usize, payload: &Payload, random: &mut Random) -> Filler {
-        let mut bytes = vec![0u8; value_bytes_max.saturating_sub(STAMP_BYTES)];
+    pub(super) fn new(plan: &Plan) -> Filler {
+        // Compression works within a batch, so more payloads than a batch holds would make no difference.
+        let pool =
+            plan.payload_pool.min(plan.batch_bytes / plan.sizes.min).min(POOL_BYTES_MAX / plan.sizes.max);
+        Filler::generate(plan.sizes.max, pool.max(1), &plan.payload, &mut Random::new(plan.seed))
+    }
+
+    fn payload(&self, record: usize, value_bytes: usize) -> &[u8] {
+        &self.bytes[record % self.pool * self.stride..][..value_bytes - STAMP_BYTES]
+    }
+
+    fn generate(value_bytes_max: usize, pool: usize, payload: &Payload, random: &mut Random) -> Filler {
+        let stride = value_bytes_max.saturating_sub(STAMP_BYTES);
+        let mut bytes = vec![0u8; stride * pool];
         match payload {
             Payload::Random { share } => {
                 // Random words and runs take turns, so that a codec finds both everywhere.
@@ -53,11 +73,35 @@ impl Filler {
                 bytes.iter_mut().zip(given.iter().cycle()).for_each(|(byte, given)| *byte = *given);
             }
         }
-        Filler { bytes }
+        Filler { bytes, pool, stride }
     }
 }
 
-/// Who sends a batch, for its header.
+/// Encoders that are reused between batches: creating one can cost more than compressing a small batch.
+#[derive(Debug, Default)]
+pub(super) struct Compressor {
+    lz4: Option<FrameEncoder<Vec<u8>>>,
+    others: Deflater,
+}
+
+impl Compressor {
+    /// Appends the compressed records to `out`.
+    fn compress(&mut self, codec: Codec, records: &[u8], out: &mut Vec<u8>) {
+        if codec != Codec::Lz4 {
+            return self.others.compress(codec, records, out);
+        }
+        let encoder = self.lz4.get_or_insert_with(|| {
+            let info = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Independent);
+            FrameEncoder::with_frame_info(info, Vec::new())
+        });
+        std::mem::swap(encoder.get_mut(), out);
+        encoder.write_all(records).expect("writing to memory does not fail");
+        encoder.try_finish().expect("writing to memory does not fail");
+        std::mem::swap(encoder.get_mut(), out);
+    }
+}
+
+/// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BatchProducer {
     /// Producer id, −1 for none.
@@ -114,7 +158,8 @@ impl BatchTemplate {
 
     /// Whether one more value fits. An empty batch takes any.
     pub(super) fn fits(&self, value_bytes: usize, keyed: bool) -> bool {
-        self.count == 0 || self.end() + record_bytes(self.count, value_bytes, keyed).1 <= self.batch_bytes_max
+        self.count == 0
+            || self.plain_bytes() + record_bytes(self.count, value_bytes, keyed).1 <= self.batch_bytes_max
     }
 
     /// Adds a record.
@@ -149,27 +194,34 @@ impl BatchTemplate {
         put_varint(&mut self.bytes, zigzag(value_bytes as i64));
         let value = self.bytes.len();
         self.bytes.extend_from_slice(&[0; STAMP_BYTES]);
-        self.bytes.extend_from_slice(&filler.bytes[..value_bytes - STAMP_BYTES]);
+        self.bytes.extend_from_slice(filler.payload(self.count, value_bytes));
         self.bytes.push(0);
         assert_eq!(self.bytes.len() - start, total, "a record is as long as computed");
         self.places.push((value as u32, self.bytes.len() as u32));
     }
 
-    fn end(&self) -> usize {
+    /// The size before compression.
+    pub(super) fn plain_bytes(&self) -> usize {
         if self.count == 0 { HEADER_BYTES } else { self.places[self.count - 1].1 as usize }
     }
 
     /// Writes header and checksum. The batch is then [`BatchTemplate::bytes`].
-    pub(super) fn seal(&mut self, sender: BatchProducer, timestamp_ms: i64, codec: Codec) {
+    pub(super) fn seal(
+        &mut self,
+        sender: BatchProducer,
+        timestamp_ms: i64,
+        codec: Codec,
+        compressor: &mut Compressor,
+    ) {
         assert!(self.count > 0, "an empty batch is never sent");
-        let end = self.end();
+        let end = self.plain_bytes();
         self.packed.clear();
         let count = self.count as i32;
         let batch = if codec == Codec::None {
             &mut self.bytes[..end]
         } else {
             self.packed.resize(HEADER_BYTES, 0);
-            engine::record::compress(codec, &self.bytes[HEADER_BYTES..end], &mut self.packed);
+            compressor.compress(codec, &self.bytes[HEADER_BYTES..end], &mut self.packed);
             &mut self.packed[..]
         };
         write_header(batch, sender, timestamp_ms, codec, count);
@@ -177,7 +229,7 @@ impl BatchTemplate {
 
     /// The sealed batch.
     pub(super) fn bytes(&self) -> &[u8] {
-        if self.packed.is_empty() { &self.bytes[..self.end()] } else { &self.packed }
+        if self.packed.is_empty() { &self.bytes[..self.plain_bytes()] } else { &self.packed }
     }
 }
 
@@ -243,24 +295,25 @@ mod tests {
 
     /// Fills, seals and reads back `count` records; returns their values.
     fn round(
-        image: &mut BatchTemplate,
+        template: &mut BatchTemplate,
         count: u64,
         keyed: bool,
         value_bytes: usize,
         codec: Codec,
     ) -> Vec<Vec<u8>> {
-        let filler = Filler::new(value_bytes, &Payload::Random { share: 0.5 }, &mut Random::new(1));
-        image.clear();
+        let filler = Filler::generate(value_bytes, 1, &Payload::Random { share: 0.5 }, &mut Random::new(1));
+        template.clear();
         for sequence in 0..count {
             let stamp = Stamp { run: 7, producer: 3, sequence, planned_ns: sequence * 10 };
-            image.push(&stamp, keyed.then_some(sequence + 100), value_bytes, &filler);
+            template.push(&stamp, keyed.then_some(sequence + 100), value_bytes, &filler);
         }
-        image.seal(
+        template.seal(
             BatchProducer { id: 5, epoch: 1, base_sequence: 40, is_transactional: false },
             1_700_000_000_000,
             codec,
+            &mut Compressor::default(),
         );
-        let batch = image.bytes();
+        let batch = template.bytes();
         assert!(crc_matches(batch));
         let header = BatchHeader::peek(batch).expect("a header");
         assert_eq!(header.total_bytes(), Some(batch.len()));
@@ -277,11 +330,11 @@ mod tests {
     }
 
     #[test]
-    fn an_image_is_a_valid_batch_however_often_it_is_reused() {
+    fn a_template_is_a_valid_batch_however_often_it_is_reused() {
         for keyed in [false, true] {
-            let mut image = BatchTemplate::new(16 << 10, true);
+            let mut template = BatchTemplate::new(16 << 10, true);
             for count in [5, 200, 1, 90] {
-                let values = round(&mut image, count, keyed, 100, Codec::None);
+                let values = round(&mut template, count, keyed, 100, Codec::None);
                 assert_eq!(values.len() as u64, count);
                 for (sequence, value) in values.iter().enumerate() {
                     assert_eq!(value.len(), 100);
@@ -294,12 +347,34 @@ mod tests {
 
     #[test]
     fn sizes_may_change_where_nothing_is_promised() {
-        let mut image = BatchTemplate::new(16 << 10, false);
+        let mut template = BatchTemplate::new(16 << 10, false);
         for value_bytes in [24, 3_000, 100] {
             assert!(
-                round(&mut image, 4, true, value_bytes, Codec::None).iter().all(|v| v.len() == value_bytes)
+                round(&mut template, 4, true, value_bytes, Codec::None)
+                    .iter()
+                    .all(|v| v.len() == value_bytes)
             );
         }
+    }
+
+    #[test]
+    fn a_reused_compressor_writes_the_same_bytes_as_a_new_one() {
+        let mut compressor = Compressor::default();
+        for bytes in [500, 200_000, 30, 500] {
+            let plain =
+                Filler::generate(bytes, 1, &Payload::Random { share: 0.5 }, &mut Random::new(1)).bytes;
+            let (mut reused, mut new) = (vec![7], vec![7]);
+            compressor.compress(Codec::Lz4, &plain, &mut reused);
+            engine::record::compress(Codec::Lz4, &plain, &mut new);
+            assert!(reused == new, "{bytes} bytes");
+        }
+    }
+
+    #[test]
+    fn payloads_repeat_only_after_the_whole_pool() {
+        let filler = Filler::generate(100, 3, &Payload::Random { share: 0.5 }, &mut Random::new(1));
+        let repeats = [1, 2, 3].map(|record| filler.payload(record, 100) == filler.payload(0, 100));
+        assert_eq!(repeats, [false, false, true]);
     }
 
     #[test]
@@ -315,29 +390,30 @@ mod tests {
 
     #[test]
     fn a_batch_stays_below_its_size_and_takes_at_least_one_record() {
-        let filler = Filler::new(1_024, &Payload::Random { share: 1.0 }, &mut Random::new(1));
+        let filler = Filler::generate(1_024, 1, &Payload::Random { share: 1.0 }, &mut Random::new(1));
         let stamp = Stamp { run: 0, producer: 0, sequence: 0, planned_ns: 0 };
-        let mut image = BatchTemplate::new(16 << 10, true);
-        while image.fits(1_024, false) {
-            image.push(&stamp, None, 1_024, &filler);
+        let mut template = BatchTemplate::new(16 << 10, true);
+        while template.fits(1_024, false) {
+            template.push(&stamp, None, 1_024, &filler);
         }
-        image.seal(
+        template.seal(
             BatchProducer { id: -1, epoch: -1, base_sequence: -1, is_transactional: false },
             0,
             Codec::None,
+            &mut Compressor::default(),
         );
-        assert!(image.bytes().len() <= 16 << 10 && image.bytes().len() + 1_100 > 16 << 10);
+        assert!(template.bytes().len() <= 16 << 10 && template.bytes().len() + 1_100 > 16 << 10);
         assert!(BatchTemplate::new(10, true).fits(1_024, false));
     }
 
     #[test]
     fn a_payload_is_as_random_as_asked_or_what_was_given() {
         let letters = |share| {
-            let filler = Filler::new(8_024, &Payload::Random { share }, &mut Random::new(1));
+            let filler = Filler::generate(8_024, 1, &Payload::Random { share }, &mut Random::new(1));
             filler.bytes.chunks(8).filter(|word| *word == [b'r'; 8]).count()
         };
         assert_eq!([letters(0.0), letters(0.5), letters(1.0)], [1_000, 500, 0]);
         let given = Payload::Bytes(b"abc"[..].into());
-        assert_eq!(Filler::new(31, &given, &mut Random::new(1)).bytes, b"abcabca");
+        assert_eq!(Filler::generate(31, 1, &given, &mut Random::new(1)).bytes, b"abcabca");
     }
 }

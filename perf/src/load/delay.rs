@@ -66,10 +66,10 @@ impl Delay {
         self.hidden
     }
 
-    /// Whether something is here, or there, by now. No socket tells of it.
-    pub(super) fn is_due(&self, now_ns: u64) -> bool {
-        let due = |at: Option<u64>| at.is_some_and(|due_ns| due_ns <= now_ns);
-        due(self.arriving.front().map(|(at, _)| *at)) || due(self.leaving.front().map(|(at, _)| *at))
+    /// When the next delayed frame or bytes are due, or `u64::MAX`. No socket event signals this.
+    pub(super) fn next_due_ns(&self) -> u64 {
+        let arriving = self.arriving.front().map_or(u64::MAX, |(at, _)| *at);
+        arriving.min(self.leaving.front().map_or(u64::MAX, |(at, _)| *at))
     }
 }
 
@@ -85,12 +85,12 @@ mod tests {
             delay.leave(at, Outgoing { head: vec![at as u8], ..Outgoing::default() });
             delay.arrive(at, 100);
         }
-        assert!(!delay.is_due(9) && delay.left(9).is_none() && !delay.arrived(9));
-        assert_eq!((delay.hidden(), delay.is_due(10)), (300, true));
+        assert!(delay.next_due_ns() == 10 && delay.left(9).is_none() && !delay.arrived(9));
+        assert_eq!(delay.hidden(), 300);
         assert!(delay.arrived(11));
         assert_eq!(delay.hidden(), 100);
         let left: Vec<_> = std::iter::from_fn(|| delay.left(12)).map(|frame| frame.head).collect();
         assert_eq!(left, [[0], [1], [2]]);
-        assert!(!delay.is_leaving() && delay.arrived(12) && !delay.is_due(u64::MAX));
+        assert!(!delay.is_leaving() && delay.arrived(12) && delay.next_due_ns() == u64::MAX);
     }
 }

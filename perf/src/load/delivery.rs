@@ -1,72 +1,144 @@
-//! How a producer's batches get to their leaders: one connection to each, answers, and what must be sent again.
+//! Sends one producer's batches to their leaders, handles the responses and retries.
 //!
-//! With one broker a refusal is the answer, and the end of a connection the end of the run. With several, an idempotent
-//! producer sends what was refused or not answered to the next leader, its clock running since it was due. Any other might
-//! send it behind later records, or twice: there it stays refused, or unanswered.
+//! With one broker, an error is final and a disconnect ends the run. With several, an idempotent producer retries on the
+//! next leader, and latency still counts from the scheduled send. Other producers never retry, because that could
+//! duplicate or reorder records.
 //!
-//! In a transaction a batch is sent again with one broker too: it may come before the markers of the last transaction.
+//! A transactional batch is retried even with one broker: it may arrive before the previous transaction's markers.
 
 use std::collections::VecDeque;
+use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use wire::{
-    ApiKey, ErrorCode, List, Message, Reader, Records, RequestHeader, ResponseHeader, Writer, produce,
-};
+use wire::{ApiKey, ErrorCode, Message, Reader, Records, RequestHeader, ResponseHeader, produce};
 
 use super::LoadError;
-use super::batch_template::BatchTemplate;
 use super::clock::now_ns;
 use super::coordinator::{BACKOFF_NS, is_passing};
 use super::interval::{Counts, LatencyKind};
 use super::plan::Acks;
+use super::produce_request::{self, BatchResult};
 use super::run::{RunContext, RunCounters};
 use super::socket::{Socket, SocketError};
 use super::waiting::{Batch, WaitingBatches};
 
-/// `timeout.ms` of a produce request: Kafka's `request.timeout.ms`.
-const PRODUCE_TIMEOUT_MS: i32 = 30_000;
-
-/// What all producers together keep of full batches whose partitions have no leader, bytes. With the usual four it is Kafka's
-/// `buffer.memory` for each.
+/// Limits the full batches that all producers together queue for partitions without a leader. With the default of four
+/// producers, this is Kafka's `buffer.memory` for each.
 const WAITING_BYTES_MAX: usize = 128 << 20;
+
+/// When a producer that can retry gives up on a connection. A host that hangs or loses power never closes it.
+const REQUEST_TIMEOUT_NS: u64 = produce_request::TIMEOUT_MS as u64 * 1_000_000;
+
+/// A Produce request that awaits its response.
+#[derive(Debug)]
+struct InflightRequest {
+    correlation_id: i32,
+    sent_ns: u64,
+    /// At most one per partition, in ascending partition order.
+    batches: Vec<Batch>,
+}
+
+impl InflightRequest {
+    fn batch(&self, partition: usize) -> Option<&Batch> {
+        self.batches
+            .binary_search_by_key(&partition, |batch| batch.partition)
+            .ok()
+            .map(|at| &self.batches[at])
+    }
+}
 
 /// The connection to one leader.
 #[derive(Debug)]
 struct ProduceConnection {
     socket: Socket,
-    inflight: VecDeque<Batch>,
-    /// Since when it could take a batch.
+    inflight: VecDeque<InflightRequest>,
+    /// Since when it has been able to accept a request.
     free_ns: u64,
     correlation_id: i32,
-    /// In a closed loop: the next of this leader's partitions.
+    /// In a closed loop, the position in the rotation over this leader's partitions.
     turn: usize,
 }
 
 impl ProduceConnection {
-    fn is_free(&self, depth: usize) -> bool {
-        self.inflight.len() < depth && self.socket.is_idle()
+    fn deadline_ns(&self, run: &RunContext) -> u64 {
+        self.inflight
+            .front()
+            .filter(|_| can_fail_over(run))
+            .map_or(u64::MAX, |oldest| oldest.sent_ns + REQUEST_TIMEOUT_NS)
+    }
+
+    fn write(
+        &mut self,
+        run: &RunContext,
+        transactional_id: Option<&str>,
+        batches: &[Batch],
+    ) -> Result<(), SocketError> {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let header = RequestHeader {
+            api_key: ApiKey::Produce,
+            api_version: run.produce_version,
+            correlation_id: self.correlation_id,
+            client_id: Some(run.plan.access.client_id().into()),
+        };
+        let mut out = run.buffers.request.borrow_mut();
+        out.clear();
+        let records =
+            batches.iter().map(|b| (b.partition, Records::Splice { bytes: b.encoded().bytes().len() }));
+        produce_request::with_request(
+            &run.topics,
+            run.plan.acks.code(),
+            transactional_id,
+            records,
+            |request| {
+                header.frame(request, &mut out);
+            },
+        );
+        self.socket.send(|outgoing| {
+            outgoing.head.extend_from_slice(out.head());
+            let spliced = out.splices().iter().zip(batches);
+            outgoing.batches.extend(spliced.map(|(splice, batch)| (splice.at, Rc::clone(batch.encoded()))));
+        })
+    }
+
+    /// The oldest request with its results, if its response has been received.
+    fn take_response(
+        &mut self,
+        run: &RunContext,
+        now_ns: u64,
+    ) -> Result<Option<(InflightRequest, Vec<BatchResult>)>, LoadError> {
+        if !self.socket.is_idle() {
+            // The next frame may complete a re-authentication that blocks the connection.
+            self.free_ns = now_ns;
+        }
+        let Some(frame) = self.socket.frame()? else { return Ok(None) };
+        let mut reader = Reader::new(frame);
+        let header = ResponseHeader::decode(ApiKey::Produce, run.produce_version, &mut reader)?;
+        let request = self.inflight.front().filter(|request| request.correlation_id == header.correlation_id);
+        let request = request.ok_or(LoadError::Unexpected { what: "a Produce response out of order" })?;
+        let response = produce::Response::decode(run.produce_version, &mut reader)?;
+        let results =
+            produce_request::results(&run.topics, &response, request.batches.iter().map(|b| b.partition))?;
+        self.socket.drop_frame();
+        if self.inflight.len() == run.plan.depth {
+            self.free_ns = now_ns;
+        }
+        Ok(self.inflight.pop_front().map(|request| (request, results)))
     }
 }
 
-/// What one producer has on its way.
+/// One producer's connections and unacknowledged batches.
 #[derive(Debug)]
 pub(super) struct Delivery {
-    /// The producer's number.
+    /// The producer's global index.
     producer: usize,
     transactional_id: Option<String>,
-    /// What waits stays until then.
+    /// Queued batches are not retried before this time.
     backoff_until_ns: u64,
-    /// Whether a batch that arrives twice is there once.
-    numbered: bool,
-    /// In the order of `run.leaders`.
-    links: Vec<Option<ProduceConnection>>,
+    /// Indexed like the brokers in `run.leaders`.
+    links: Vec<Option<Box<ProduceConnection>>>,
     one_way: Duration,
     waiting: WaitingBatches,
-    /// Images and lists of times that are free to be used again.
-    pub(super) images: Vec<BatchTemplate>,
-    pub(super) times: Vec<Vec<u64>>,
-    out: Writer,
 }
 
 impl Delivery {
@@ -75,13 +147,9 @@ impl Delivery {
             producer,
             transactional_id: run.plan.transaction.map(|_| run.transactional_id(producer)),
             backoff_until_ns: 0,
-            numbered: run.plan.idempotence,
             links: Vec::new(),
             one_way: Duration::ZERO,
             waiting: WaitingBatches::default(),
-            images: Vec::new(),
-            times: Vec::new(),
-            out: Writer::new(),
         }
     }
 
@@ -93,133 +161,163 @@ impl Delivery {
         let turn = self.producer;
         let link =
             ProduceConnection { socket, inflight: VecDeque::new(), free_ns: 0, correlation_id: 0, turn };
-        self.links[node] = Some(link);
+        self.links[node] = Some(Box::new(link));
     }
 
     fn link(&self, node: usize) -> Option<&ProduceConnection> {
-        self.links.get(node)?.as_ref()
+        self.links.get(node)?.as_deref()
     }
 
     pub(super) fn is_connected(&self, node: usize) -> bool {
         self.link(node).is_some()
     }
 
-    /// Leaders or a commit were waited for until `now_ns`: what that held up was not late.
+    /// Notes that a leader change or a commit blocked sends until `now_ns`, so that they do not count as late.
     pub(super) fn resume(&mut self, now_ns: u64) {
         self.links.iter_mut().flatten().for_each(|link| link.free_ns = link.free_ns.max(now_ns));
     }
 
-    /// Makes the ways longer, by so much in each direction.
+    /// Adds simulated latency in each direction.
     pub(super) fn delay(&mut self, one_way: Duration) {
         self.one_way = one_way;
         self.links.iter_mut().flatten().for_each(|link| link.socket.delay(one_way));
     }
 
-    /// Whether something has come to the end of a longer way: no socket tells of it.
-    pub(super) fn is_due(&self, node: usize, now_ns: u64) -> bool {
-        self.link(node).is_some_and(|link| link.socket.is_due(now_ns))
+    /// When [`Delivery::tick`] has work to do even without a socket event.
+    pub(super) fn next_due_ns(&self, run: &RunContext) -> u64 {
+        let retry_ns = if self.waiting.len() > 0 { self.backoff_until_ns } else { u64::MAX };
+        let timers =
+            self.links.iter().flatten().map(|link| link.socket.next_due_ns().min(link.deadline_ns(run)));
+        timers.fold(retry_ns, u64::min)
     }
 
-    /// Whether new batches of a partition can be sent: it has a leader, and none of its older ones wait.
-    pub(super) fn is_led(&self, run: &RunContext, partition: usize) -> bool {
-        run.leaders.of(partition).is_some() && !self.waiting.holds(partition)
-    }
-
-    /// Since when the leader's connection is free; `None` while it is not.
-    pub(super) fn free_since(&self, run: &RunContext, partition: usize) -> Option<u64> {
-        let link = self.link(run.leaders.of(partition)?)?;
-        link.is_free(run.plan.depth).then_some(link.free_ns)
-    }
-
-    /// In a closed loop: the partition of this leader whose turn it is, if the connection is free. Older batches go first.
-    pub(super) fn turn(&mut self, run: &RunContext, node: usize) -> Option<usize> {
-        let partitions = run.leaders.led(node);
-        let link = self.links.get_mut(node)?.as_mut()?;
-        let mut waiting = self.waiting.firsts().filter_map(|(_, batch)| run.leaders.of(batch.partition));
-        if partitions.is_empty() || !link.is_free(run.plan.depth) || waiting.any(|leader| leader == node) {
-            return None;
-        }
-        link.turn += 1;
-        Some(partitions[(link.turn - 1) % partitions.len()])
-    }
-
-    /// Whether one more full batch may wait for its leader.
-    pub(super) fn has_room(&self, run: &RunContext) -> bool {
-        let batches = WAITING_BYTES_MAX / run.plan.producers / run.plan.batch_bytes;
-        self.waiting.len() < batches.max(1)
-    }
-
-    /// A full batch waits for its leader.
-    pub(super) fn put(&mut self, batch: Batch) {
-        self.waiting.put(batch);
-    }
-
-    /// Sends a batch to its leader, whose connection is free.
-    pub(super) fn send(
-        &mut self,
-        run: &RunContext,
-        tally: &mut RunCounters,
-        mut batch: Batch,
-    ) -> Result<(), LoadError> {
-        let node = run.leaders.of(batch.partition).expect("its connection is free");
-        let link = self.links[node].as_mut().expect("it is free");
-        link.correlation_id = link.correlation_id.wrapping_add(1);
-        batch.correlation_id = link.correlation_id;
-        let image = batch.image.take().expect("a batch that is sent has its bytes");
-        if run.leaders.are_several() || self.transactional_id.is_some() {
-            batch.image = Some(Rc::clone(&image));
-        }
-        encode(run, self.transactional_id.as_deref(), &batch, image.bytes().len(), &mut self.out);
-        if batch.sent_ns == 0 {
-            batch.sent_ns = now_ns();
-        }
-        if run.plan.acks == Acks::None {
-            self.times.push(batch.planned);
-        } else {
-            link.inflight.push_back(batch);
-        }
-        let out = &self.out;
-        let sent = link.socket.send(|outgoing| {
-            let at = out.splices()[0].at;
-            outgoing.head.extend_from_slice(&out.head()[..at]);
-            outgoing.tail.extend_from_slice(&out.head()[at..]);
-            outgoing.image = Some(image);
-        });
-        match sent {
-            Ok(back) => self.images.extend(back.and_then(Rc::into_inner)),
-            Err(why) => self.lose(node, run, tally, why)?,
-        }
-        Ok(())
-    }
-
-    /// Sends what waits and has a leader now.
-    pub(super) fn send_waiting(
+    /// Serves delayed sockets, expires requests and sends queued batches.
+    pub(super) fn tick(
         &mut self,
         run: &RunContext,
         tally: &mut RunCounters,
         now_ns: u64,
     ) -> Result<(), LoadError> {
-        if now_ns < self.backoff_until_ns {
-            return Ok(());
+        let is_expired = |link: &ProduceConnection| link.deadline_ns(run) <= now_ns;
+        for node in 0..self.links.len() {
+            if self.link(node).is_some_and(|link| link.socket.is_due(now_ns) || is_expired(link)) {
+                self.writable(node, run, tally, now_ns)?;
+                self.readable(node, run, tally)?;
+            }
+            if self.link(node).is_some_and(is_expired) {
+                self.disconnect(node, run, tally, io::Error::from(io::ErrorKind::TimedOut).into())?;
+            }
+            if self.waiting.len() > 0 && now_ns >= self.backoff_until_ns {
+                self.send_waiting(node, run, tally)?;
+            }
         }
-        loop {
-            let next = self.waiting.firsts().find(|(_, batch)| self.can_leave(run, batch));
-            let Some(at) = next.map(|(at, _)| at) else { return Ok(()) };
-            let batch = self.waiting.take(at);
-            self.send(run, tally, batch)?;
-        }
+        Ok(())
     }
 
-    fn can_leave(&self, run: &RunContext, batch: &Batch) -> bool {
-        // What left behind it is refused too and comes back: until then it would be out of order.
-        let behind =
-            |sent: &Batch| sent.partition == batch.partition && sent.first_sequence > batch.first_sequence;
-        self.free_since(run, batch.partition).is_some()
-            && !self.links.iter().flatten().any(|link| link.inflight.iter().any(behind))
+    /// The broker for a new batch of this partition. `None` while there is no leader or older batches must go first.
+    pub(super) fn route(&self, run: &RunContext, partition: usize) -> Option<usize> {
+        self.leader(run, partition).filter(|_| !self.waiting.holds(partition))
     }
 
-    /// A connection ended.
-    fn lose(
+    /// The partition's leader, unless a batch that is in flight to a former leader could be overtaken.
+    fn leader(&self, run: &RunContext, partition: usize) -> Option<usize> {
+        let leader = run.leaders.of(partition)?;
+        let is_pending = |link: &ProduceConnection| {
+            let mut earlier =
+                link.inflight.iter().take_while(|sent| run.leaders.were_missed(partition, sent.sent_ns));
+            earlier.any(|sent| sent.batch(partition).is_some())
+        };
+        let mut others =
+            (0..self.links.len()).filter(|node| *node != leader).filter_map(|node| self.link(node));
+        (!others.any(is_pending)).then_some(leader)
+    }
+
+    /// Since when the connection to a broker has been able to accept a request; `None` while it cannot.
+    pub(super) fn free_since(&self, run: &RunContext, node: usize) -> Option<u64> {
+        let link = self.link(node)?;
+        (link.inflight.len() < run.plan.depth && link.socket.is_idle()).then_some(link.free_ns)
+    }
+
+    /// In a closed loop, the next of this leader's `partitions` in rotation.
+    pub(super) fn next_in_turn(&mut self, node: usize, partitions: &[usize]) -> usize {
+        let link = self.links[node].as_mut().expect("the connection is free");
+        link.turn += 1;
+        partitions[(link.turn - 1) % partitions.len()]
+    }
+
+    /// Whether another full batch may be queued.
+    pub(super) fn can_queue(&self, run: &RunContext) -> bool {
+        let batches = WAITING_BYTES_MAX / run.plan.producers / run.plan.batch_bytes;
+        self.waiting.len() < batches.max(1)
+    }
+
+    /// Queues a full batch until its partition has a leader.
+    pub(super) fn queue(&mut self, batch: Batch) {
+        self.waiting.put(batch);
+    }
+
+    /// Sends batches of different partitions in one request. The connection must be free.
+    pub(super) fn send(
+        &mut self,
+        node: usize,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        mut batches: Vec<Batch>,
+    ) -> Result<(), LoadError> {
+        let link = self.links[node].as_mut().expect("the connection is free");
+        batches.sort_unstable_by_key(|batch| batch.partition);
+        let sent_ns = now_ns();
+        let written = link.write(run, self.transactional_id.as_deref(), &batches);
+        for batch in &mut batches {
+            if batch.sent_ns == 0 {
+                batch.sent_ns = sent_ns;
+            }
+            if !can_fail_over(run) && self.transactional_id.is_none() {
+                run.buffers.release_template(&mut batch.template);
+            }
+        }
+        if run.plan.acks == Acks::None {
+            batches.into_iter().for_each(|batch| release(batch, run));
+        } else {
+            link.inflight.push_back(InflightRequest {
+                correlation_id: link.correlation_id,
+                sent_ns,
+                batches,
+            });
+        }
+        written.or_else(|why| self.disconnect(node, run, tally, why))
+    }
+
+    fn send_waiting(
+        &mut self,
+        node: usize,
+        run: &RunContext,
+        tally: &mut RunCounters,
+    ) -> Result<(), LoadError> {
+        while self.free_since(run, node).is_some() {
+            let mut size = RequestSize::new(run);
+            let ready = self.waiting.firsts().filter(|(_, batch)| self.can_retry_on(node, run, batch));
+            let fitting = ready.take_while(|(_, batch)| size.try_add(batch.encoded().bytes().len()));
+            let positions: Vec<usize> = fitting.map(|(at, _)| at).collect();
+            if positions.is_empty() {
+                break;
+            }
+            let batches = positions.into_iter().rev().map(|at| self.waiting.take(at)).collect();
+            self.send(node, run, tally, batches)?;
+        }
+        Ok(())
+    }
+
+    fn can_retry_on(&self, node: usize, run: &RunContext, batch: &Batch) -> bool {
+        // Later batches in flight will be rejected too. They must be back in the queue first to keep their order.
+        let requests = self.links.iter().flatten().flat_map(|link| &link.inflight);
+        let mut inflight = requests.filter_map(|request| request.batch(batch.partition));
+        self.leader(run, batch.partition) == Some(node)
+            && !inflight.any(|sent| sent.first_sequence > batch.first_sequence)
+    }
+
+    /// Handles a failed connection.
+    fn disconnect(
         &mut self,
         node: usize,
         run: &RunContext,
@@ -231,8 +329,8 @@ impl Delivery {
         }
         let Some(link) = self.links[node].take() else { return Ok(()) };
         let now_ns = now_ns();
-        for batch in link.inflight {
-            if self.numbered {
+        for batch in link.inflight.into_iter().flat_map(|request| request.batches) {
+            if run.plan.idempotence {
                 self.waiting.put(batch);
             } else {
                 give_up(&batch, self.producer, run, now_ns, tally);
@@ -242,7 +340,7 @@ impl Delivery {
         Ok(())
     }
 
-    /// The kernel takes bytes again.
+    /// Continues a request that the socket had not accepted in full.
     pub(super) fn writable(
         &mut self,
         node: usize,
@@ -254,9 +352,8 @@ impl Delivery {
             return Ok(());
         };
         let blocked = !link.socket.is_idle();
-        match link.socket.flush() {
-            Ok(back) => self.images.extend(back.and_then(Rc::into_inner)),
-            Err(why) => return self.lose(node, run, tally, why),
+        if let Err(why) = link.socket.flush() {
+            return self.disconnect(node, run, tally, why);
         }
         if blocked && link.socket.is_idle() {
             link.free_ns = now_ns;
@@ -264,183 +361,181 @@ impl Delivery {
         Ok(())
     }
 
-    /// Takes answers.
+    /// Reads and handles responses.
     pub(super) fn readable(
         &mut self,
         node: usize,
         run: &RunContext,
         tally: &mut RunCounters,
     ) -> Result<(), LoadError> {
-        match self.take_answers(node, run, tally) {
-            Err(LoadError::Socket(why)) => self.lose(node, run, tally, why),
-            taken => taken,
+        match self.read_responses(node, run, tally) {
+            Err(LoadError::Socket(why)) => self.disconnect(node, run, tally, why),
+            read => read,
         }
     }
 
-    fn take_answers(
+    fn read_responses(
         &mut self,
         node: usize,
         run: &RunContext,
         tally: &mut RunCounters,
     ) -> Result<(), LoadError> {
-        let Some(link) = self.links[node].as_mut() else { return Ok(()) };
-        while link.socket.fill()? {
+        while let Some(link) = &mut self.links[node]
+            && link.socket.fill()?
+        {
             let now_ns = now_ns();
-            if !link.socket.is_idle() {
-                // This may be the end of a login that it waits for.
-                link.free_ns = now_ns;
-            }
-            while let Some(frame) = link.socket.frame()? {
-                let answer = answer(run, frame)?;
-                link.socket.drop_frame();
-                if link.inflight.len() == run.plan.depth {
-                    link.free_ns = now_ns;
+            while let Some(link) = &mut self.links[node]
+                && let Some((request, results)) = link.take_response(run, now_ns)?
+            {
+                if let Some(at) = results.iter().position(|result| !result.error.is_err()) {
+                    time_request(&request.batches[at], now_ns, tally);
                 }
-                let sent = link.inflight.pop_front().filter(|i| i.correlation_id == answer.correlation_id);
-                let mut sent =
-                    sent.ok_or(LoadError::Unexpected { what: "a Produce response out of order" })?;
-                if answer.error.is_err() {
-                    // The one before it was refused and waits.
-                    let early = answer.error == ErrorCode::OutOfOrderSequenceNumber
-                        && self.waiting.holds(sent.partition);
-                    if self.transactional_id.is_some() {
-                        if !early && !is_passing(answer.error) {
-                            return Err(LoadError::Transaction { code: answer.error });
-                        }
-                        if run.leaders.are_several() && answer.error.is_retriable() {
-                            tally.strays.push((sent.partition, node));
-                        }
-                        tally.retried(now_ns);
-                        (sent.refused, self.backoff_until_ns) = (answer.error, now_ns + BACKOFF_NS);
-                        self.waiting.put(sent);
-                        continue;
+                let mut handled = Ok(());
+                for (mut batch, result) in request.batches.into_iter().zip(results) {
+                    batch.refused = result.error;
+                    match result.error {
+                        ErrorCode::None => acknowledge(batch, result.base_offset, run, now_ns, tally),
+                        _ => handled = handled.and(self.rejected(batch, node, run, tally, now_ns)),
                     }
-                    if run.leaders.are_several() && (early || answer.error.is_retriable()) {
-                        tally.strays.push((sent.partition, node));
-                        if self.numbered {
-                            sent.refused = answer.error;
-                            self.waiting.put(sent);
-                            continue;
-                        }
-                    }
-                    tally.refused(answer.error, sent.records);
-                    let end = sent.first_sequence + sent.records;
-                    tally.ledger(sent.partition, self.producer).unsure.push(sent.first_sequence..end);
-                } else {
-                    acknowledge(&sent, answer.base_offset, run, now_ns, tally);
                 }
-                self.images.extend(sent.image.and_then(Rc::into_inner));
-                self.times.push(sent.planned);
+                handled?;
             }
         }
         Ok(())
     }
 
-    /// Whether nothing is on its way.
+    /// Queues a rejected batch for a retry, or counts it as failed.
+    fn rejected(
+        &mut self,
+        batch: Batch,
+        node: usize,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        now_ns: u64,
+    ) -> Result<(), LoadError> {
+        let code = batch.refused;
+        let follows_retry =
+            code == ErrorCode::OutOfOrderSequenceNumber && self.waiting.holds(batch.partition);
+        if run.leaders.are_several() && code.is_retriable() {
+            tally.strays.push((batch.partition, node));
+        }
+        if self.transactional_id.is_some() {
+            if !follows_retry && !is_passing(code) {
+                return Err(LoadError::Transaction { code });
+            }
+            tally.retried(now_ns);
+            self.backoff_until_ns = now_ns + BACKOFF_NS;
+            self.waiting.put(batch);
+        } else if can_fail_over(run) && (follows_retry || code.is_retriable()) {
+            self.waiting.put(batch);
+        } else {
+            count_failure(&batch, self.producer, tally);
+            release(batch, run);
+        }
+        Ok(())
+    }
+
+    /// Whether no batch is queued or in flight.
     pub(super) fn is_clear(&self) -> bool {
         self.waiting.len() == 0
             && self.links.iter().flatten().all(|link| link.inflight.is_empty() && link.socket.has_sent_all())
     }
 
-    /// Gives up what is not acknowledged at `now_ns`.
+    /// Gives up all unacknowledged batches.
     pub(super) fn abandon(&mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64) {
-        let carried = self.links.iter_mut().flatten().flat_map(|link| link.inflight.drain(..));
-        for batch in self.waiting.drain().chain(carried) {
+        let requests = self.links.iter_mut().flatten().flat_map(|link| link.inflight.drain(..));
+        for batch in self.waiting.drain().chain(requests.flat_map(|request| request.batches)) {
             give_up(&batch, self.producer, run, now_ns, tally);
         }
     }
 }
 
-/// Nobody knows what became of a batch.
-fn give_up(batch: &Batch, producer: usize, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
+/// Applies `max.request.size` to the batches of one request. Without that setting, a request has one batch.
+#[derive(Debug)]
+pub(super) struct RequestSize {
+    bytes: usize,
+    limit: usize,
+}
+
+impl RequestSize {
+    pub(super) fn new(run: &RunContext) -> RequestSize {
+        RequestSize { bytes: 0, limit: run.plan.request_bytes.unwrap_or(0) }
+    }
+
+    /// The first batch always fits, as in Java's producer.
+    pub(super) fn fits(&self, bytes: usize) -> bool {
+        self.bytes == 0 || self.bytes + bytes <= self.limit
+    }
+
+    pub(super) fn add(&mut self, bytes: usize) {
+        self.bytes += bytes;
+    }
+
+    fn try_add(&mut self, bytes: usize) -> bool {
+        let fits = self.fits(bytes);
+        if fits {
+            self.add(bytes);
+        }
+        fits
+    }
+}
+
+fn can_fail_over(run: &RunContext) -> bool {
+    run.plan.idempotence && run.leaders.are_several()
+}
+
+fn release(mut batch: Batch, run: &RunContext) {
+    run.buffers.release_template(&mut batch.template);
+    run.buffers.release_times(batch.planned);
+}
+
+/// The batch may or may not be in the log, so the data check accepts both.
+fn count_failure(batch: &Batch, producer: usize, tally: &mut RunCounters) {
     let end = batch.first_sequence + batch.records;
-    tally.ledger(batch.partition, producer).unsure.push(batch.first_sequence..end);
+    tally.ledger(batch.partition, producer).unsure.insert(batch.first_sequence..end);
     if batch.refused.is_err() {
         tally.refused(batch.refused, batch.records);
     } else {
         tally.unanswered += batch.records;
     }
-    time(batch, run, now_ns, tally);
 }
 
-/// Times a request that ended at `now_ns`.
-fn time(sent: &Batch, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
-    let due_ns = sent.planned.first().copied().unwrap_or(sent.sent_ns);
-    if run.leaders.were_missed(sent.partition, due_ns) {
-        tally.waited(sent.partition, now_ns.saturating_sub(due_ns));
+fn give_up(batch: &Batch, producer: usize, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
+    count_failure(batch, producer, tally);
+    time_records(batch, run, now_ns, tally);
+    if batch.sent_ns > 0 {
+        time_request(batch, now_ns, tally);
     }
-    for &planned_ns in &sent.planned {
+}
+
+/// Records the response time of each scheduled record.
+fn time_records(batch: &Batch, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
+    let due_ns = batch.planned.first().copied().unwrap_or(batch.sent_ns);
+    if run.leaders.were_missed(batch.partition, due_ns) {
+        tally.waited(batch.partition, now_ns.saturating_sub(due_ns));
+    }
+    for &planned_ns in &batch.planned {
         tally.recorder.latency(LatencyKind::Response, planned_ns, planned_ns, now_ns);
     }
-    if sent.sent_ns == 0 {
-        return;
-    }
-    // A request of the warm-up that is answered within the window belongs to it: a closed loop would
-    // otherwise hide the very stall that it waits for.
-    let from_ns = tally.window_start_ns().min(now_ns).max(sent.sent_ns);
-    let planned_ns = sent.planned.first().copied().unwrap_or(from_ns);
-    if sent.planned.is_empty() {
-        tally.recorder.latency(LatencyKind::Response, planned_ns, sent.sent_ns, now_ns);
-    }
-    tally.recorder.latency(LatencyKind::Service, planned_ns, sent.sent_ns, now_ns);
 }
 
-fn acknowledge(sent: &Batch, base_offset: i64, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
-    time(sent, run, now_ns, tally);
-    let counts = Counts { records_in: sent.records, bytes_in: sent.bytes, ..Counts::default() };
+/// Records the service time of the request that carried `batch`. In a closed loop, that is also the response time.
+fn time_request(batch: &Batch, now_ns: u64, tally: &mut RunCounters) {
+    // A warm-up request that completes within the window counts. Otherwise a closed loop would hide the stall.
+    let from_ns = tally.window_start_ns().min(now_ns).max(batch.sent_ns);
+    let planned_ns = batch.planned.first().copied().unwrap_or(from_ns);
+    if batch.planned.is_empty() {
+        tally.recorder.latency(LatencyKind::Response, planned_ns, batch.sent_ns, now_ns);
+    }
+    tally.recorder.latency(LatencyKind::Service, planned_ns, batch.sent_ns, now_ns);
+}
+
+fn acknowledge(batch: Batch, base_offset: i64, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
+    time_records(&batch, run, now_ns, tally);
+    let counts = Counts { records_in: batch.records, bytes_in: batch.bytes, ..Counts::default() };
     tally.recorder.count(now_ns, counts);
-    tally.records_acked += sent.records;
-    let end = &mut tally.ends[sent.partition];
-    *end = (*end).max(base_offset + sent.records as i64);
-}
-
-fn encode(
-    run: &RunContext,
-    transactional_id: Option<&str>,
-    batch: &Batch,
-    batch_bytes: usize,
-    out: &mut Writer,
-) {
-    let records = Records::Splice { bytes: batch_bytes };
-    let partitions = [produce::PartitionData { index: batch.partition as i32, records }];
-    let topics = [produce::TopicData {
-        name: &run.plan.topic,
-        topic_id: run.topic_id,
-        partition_data: List::of(&partitions),
-    }];
-    let request = produce::Request {
-        acks: run.plan.acks.code(),
-        timeout_ms: PRODUCE_TIMEOUT_MS,
-        topic_data: List::of(&topics),
-        transactional_id,
-    };
-    let header = RequestHeader {
-        api_key: ApiKey::Produce,
-        api_version: run.produce_version,
-        correlation_id: batch.correlation_id,
-        client_id: Some(run.plan.access.client_id().into()),
-    };
-    out.clear();
-    header.frame(&request, out);
-}
-
-struct ProduceAck {
-    correlation_id: i32,
-    error: ErrorCode,
-    base_offset: i64,
-}
-
-fn answer(run: &RunContext, frame: &[u8]) -> Result<ProduceAck, LoadError> {
-    let version = run.produce_version;
-    let mut reader = Reader::new(frame);
-    let header = ResponseHeader::decode(ApiKey::Produce, version, &mut reader)?;
-    let response = produce::Response::decode(version, &mut reader)?;
-    let partition = response.responses.iter().next().and_then(|t| t.partition_responses.iter().next());
-    let partition =
-        partition.ok_or(LoadError::Unexpected { what: "a Produce response without a partition" })?;
-    Ok(ProduceAck {
-        correlation_id: header.correlation_id,
-        error: partition.error_code,
-        base_offset: partition.base_offset,
-    })
+    tally.records_acked += batch.records;
+    let end = &mut tally.ends[batch.partition];
+    *end = (*end).max(base_offset + batch.records as i64);
+    release(batch, run);
 }

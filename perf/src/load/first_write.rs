@@ -7,12 +7,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use wire::{ErrorCode, List, Records, produce};
+use wire::{ErrorCode, Records, produce};
 
 use super::LoadError;
 use super::batch_template::{BatchProducer, BatchTemplate, KEY_BYTES};
 use super::client::{Client, ClientError};
 use super::clock::{now_ns, wall_ms};
+use super::produce_request::{self, BatchResult};
 use super::run::{RunContext, RunCounters};
 use super::stamp::Stamp;
 
@@ -24,9 +25,6 @@ const TOUCH_PAUSE: Duration = Duration::from_millis(5);
 
 /// Bytes of batches in a request: Kafka's default `max.request.size`.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-
-/// `timeout.ms` of a request.
-const TIMEOUT_MS: i32 = 30_000;
 
 /// What a partition says that is not ready yet: nothing was written.
 const NOT_READY: [ErrorCode; 4] = [
@@ -56,7 +54,8 @@ pub(super) fn touch(
             let mut again = Vec::new();
             let batch_bytes = first_batch(run, identity, 0).len();
             for some in pending.chunks((REQUEST_BYTES_MAX / batch_bytes).max(1)) {
-                for (partition, error, base_offset) in write(run, &mut client, some, identity)? {
+                for BatchResult { partition, error, base_offset } in write(run, &mut client, some, identity)?
+                {
                     if error == ErrorCode::None {
                         note(run, tally, partition, base_offset);
                     } else {
@@ -68,7 +67,10 @@ pub(super) fn touch(
             pending = again;
             if let Some((partition, code)) = refused {
                 if !NOT_READY.contains(&code) || Instant::now() > deadline {
-                    let what = format!("cannot write the first record of partition {partition}");
+                    let (topic, partition) = run.topics.locate(partition);
+                    let topic = run.topics.name(topic);
+                    let what =
+                        format!("cannot write the first record of partition {partition} of topic {topic}");
                     return Err(ClientError::Refused { what, code, detail: None }.into());
                 }
                 std::thread::sleep(TOUCH_PAUSE);
@@ -78,62 +80,36 @@ pub(super) fn touch(
     Ok(())
 }
 
-/// One request; returns what each partition answered.
+/// Sends one request with the first batch of each partition.
 fn write(
     run: &RunContext,
     client: &mut Client,
     partitions: &[usize],
     identity: Option<(i64, i16)>,
-) -> Result<Vec<(usize, ErrorCode, i64)>, LoadError> {
+) -> Result<Vec<BatchResult>, LoadError> {
     let batches: Vec<Vec<u8>> = partitions.iter().map(|p| first_batch(run, identity, *p)).collect();
-    let data = partitions.iter().zip(&batches).map(|(partition, batch)| produce::PartitionData {
-        index: *partition as i32,
-        records: Records::copied(batch),
-    });
-    let data: Vec<_> = data.collect();
-    let topics = [produce::TopicData {
-        name: &run.plan.topic,
-        topic_id: run.topic_id,
-        partition_data: List::of(&data),
-    }];
-    let request = produce::Request {
-        acks: -1,
-        timeout_ms: TIMEOUT_MS,
-        topic_data: List::of(&topics),
-        ..produce::Request::default()
-    };
-    let answer: produce::Response<'_> = client.call(&request)?;
-    let answered: Vec<_> = answer
-        .responses
-        .iter()
-        .flat_map(|t| t.partition_responses.iter())
-        .map(|p| (p.index as usize, p.error_code, p.base_offset))
-        .collect();
-    let mut expected: Vec<usize> = partitions.to_vec();
-    let mut got: Vec<usize> = answered.iter().map(|(partition, ..)| *partition).collect();
-    expected.sort_unstable();
-    got.sort_unstable();
-    if expected != got {
-        return Err(LoadError::Unexpected {
-            what: "a Produce response for different partitions than requested",
-        });
-    }
-    Ok(answered)
+    let records = partitions.iter().copied().zip(batches.iter().map(|batch| Records::copied(batch)));
+    produce_request::with_request(&run.topics, -1, None, records, |request| {
+        let response: produce::Response<'_> = client.call(request)?;
+        produce_request::results(&run.topics, &response, partitions.iter().copied())
+    })
 }
 
 fn first_batch(run: &RunContext, identity: Option<(i64, i16)>, partition: usize) -> Vec<u8> {
-    let stamp = Stamp { run: run.id, producer: 0, sequence: 0, planned_ns: now_ns() };
-    let key = (run.plan.keys > 0).then_some(partition as u64);
-    let mut image = BatchTemplate::new(run.plan.batch_bytes, true);
-    image.push(&stamp, key, run.plan.sizes.max, &run.filler);
+    let stamp = Stamp { run: run.id, producer: 0, sequence: 0, planned_ns: run.stamp_ns(now_ns()) };
+    let key = (run.plan.keys > 0)
+        .then_some((partition % run.plan.partitions_of(0, run.plan.producers).len()) as u64);
+    let mut template = BatchTemplate::new(run.plan.batch_bytes, true);
+    template.push(&stamp, key, run.plan.sizes.max, &run.filler);
     let (id, epoch) = identity.unwrap_or((-1, -1));
     let base_sequence = if id < 0 { -1 } else { 0 };
-    image.seal(
+    template.seal(
         BatchProducer { id, epoch, base_sequence, is_transactional: false },
         wall_ms(),
         run.plan.codec,
+        &mut run.buffers.compressor.borrow_mut(),
     );
-    image.bytes().to_vec()
+    template.bytes().to_vec()
 }
 
 fn note(run: &RunContext, tally: &mut RunCounters, partition: usize, base_offset: i64) {

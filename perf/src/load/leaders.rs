@@ -1,22 +1,25 @@
-//! Who leads each partition, as far as a client knows, and how it learns of changes.
+//! Tracks the leader of each flat partition.
 //!
-//! A broker that says no, or is gone, leads nothing any more until Metadata names a leader that takes connections. That is
-//! asked beside the load: a call that waits would hold up every other partition.
+//! After a retriable error or a disconnect, a partition has no leader until Metadata names one that accepts connections.
+//! Metadata is requested on a separate thread, so that the other partitions are not held up.
 
+use std::ops::Range;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
 use super::LoadError;
 use super::access::ConnectionConfig;
 use super::client::{self, Client, ClientError};
-use super::setup::{NOBODY, TopicView, look_at_topic};
+use super::provision;
+use super::setup::NO_LEADER;
+use super::topics::{Topics, TopicsView};
 
 /// Before Metadata is asked. Kafka's clients wait 100 ms (`retry.backoff.ms`); what that adds to a pause is theirs, not the
 /// broker's.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// How long a leader may take to accept a connection before it counts as gone.
-const PATIENCE: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Brokers and what they lead. A broker keeps its index.
 #[derive(Debug)]
@@ -31,7 +34,7 @@ pub(super) struct Leaders {
 impl Leaders {
     /// # Errors
     /// A partition without a leader, or a leader without an address.
-    pub(super) fn new(view: &TopicView) -> Result<Leaders, LoadError> {
+    pub(super) fn new(view: &TopicsView) -> Result<Leaders, LoadError> {
         let partitions = view.leaders.len();
         let (of, found_ns) = (vec![None; partitions], vec![u64::MAX; partitions]);
         let mut leaders = Leaders { nodes: Vec::new(), of, led: Vec::new(), found_ns };
@@ -43,7 +46,7 @@ impl Leaders {
     }
 
     /// Takes the leaders of partitions that have none.
-    pub(super) fn learn(&mut self, view: &TopicView, now_ns: u64) {
+    pub(super) fn learn(&mut self, view: &TopicsView, now_ns: u64) {
         let mut known: Vec<(&i32, &String)> = view.nodes.iter().collect();
         known.sort_unstable();
         for (id, address) in known {
@@ -58,18 +61,19 @@ impl Leaders {
                 (self.of[partition], self.found_ns[partition]) = (node, now_ns);
             }
         }
-        self.deal();
+        self.index_by_node();
     }
 
-    /// This broker does not lead the partition, whoever does.
+    /// Forgets the leader of a partition if it is this broker.
     pub(super) fn lose(&mut self, partition: usize, node: usize) {
         if self.of[partition] == Some(node) {
             (self.of[partition], self.found_ns[partition]) = (None, u64::MAX);
-            self.led[node].retain(|led| *led != partition);
+            let at = self.led[node].partition_point(|led| *led < partition);
+            self.led[node].remove(at);
         }
     }
 
-    fn deal(&mut self) {
+    fn index_by_node(&mut self) {
         self.led = vec![Vec::new(); self.nodes.len()];
         for (partition, leader) in self.of.iter().enumerate() {
             if let Some(node) = leader {
@@ -86,6 +90,12 @@ impl Leaders {
     /// The partitions that a broker leads.
     pub(super) fn led(&self, node: usize) -> &[usize] {
         &self.led[node]
+    }
+
+    /// The partitions within `range` that a broker leads.
+    pub(super) fn led_within(&self, node: usize, range: &Range<usize>) -> &[usize] {
+        let led = self.led(node);
+        &led[led.partition_point(|p| *p < range.start)..led.partition_point(|p| *p < range.end)]
     }
 
     /// Brokers, whether they lead something or not.
@@ -105,7 +115,7 @@ impl Leaders {
 
     /// Whether some partition has none.
     pub(super) fn are_missing(&self) -> bool {
-        self.of.iter().any(Option::is_none)
+        self.led.iter().map(Vec::len).sum::<usize>() < self.of.len()
     }
 
     /// How many partitions lost theirs at some time.
@@ -113,12 +123,12 @@ impl Leaders {
         self.found_ns.iter().filter(|found_ns| **found_ns > 0).count()
     }
 
-    /// Whether what was due then waited for a leader.
+    /// Whether the partition's current leader was still unknown at `due_ns`.
     pub(super) fn were_missed(&self, partition: usize, due_ns: u64) -> bool {
         due_ns <= self.found_ns[partition]
     }
 
-    /// All addresses, those first who lead something: they were there a moment ago.
+    /// All addresses, current leaders first because they are most likely to be up.
     pub(super) fn addresses(&self) -> Vec<String> {
         let (leading, others): (Vec<usize>, Vec<usize>) =
             (0..self.nodes()).partition(|node| !self.led[*node].is_empty());
@@ -126,41 +136,46 @@ impl Leaders {
     }
 }
 
-/// A question for the leaders that is under way.
+/// A Metadata request in flight.
 #[derive(Debug)]
-pub(super) struct MetadataRefresh(Receiver<Result<TopicView, ClientError>>);
+pub(super) struct MetadataRefresh(Receiver<Result<TopicsView, ClientError>>);
 
 impl MetadataRefresh {
     /// Asks on a thread of its own.
     pub(super) fn send(
-        topic: &str,
+        topics: &Topics,
         access: &ConnectionConfig,
         leaders: &Leaders,
     ) -> std::io::Result<MetadataRefresh> {
-        let (tell, told) = sync_channel(1);
-        let (topic, access, addresses) = (topic.to_string(), access.clone(), leaders.addresses());
+        let (sender, receiver) = sync_channel(1);
+        let (topics, access, addresses) = (topics.clone(), access.clone(), leaders.addresses());
         std::thread::Builder::new().name("leaders".to_string()).spawn(move || {
             std::thread::sleep(PAUSE);
-            // A run that is over asks no more.
-            let _ = tell.send(look(&topic, &access, &addresses));
+            // The receiver is gone if the run has ended.
+            let _ = sender.send(reachable_leaders(&topics, &access, &addresses));
         })?;
-        Ok(MetadataRefresh(told))
+        Ok(MetadataRefresh(receiver))
     }
 
-    /// What it found, once it is back.
-    pub(super) fn back(&self) -> Option<Result<TopicView, ClientError>> {
+    /// The result, once it has arrived.
+    pub(super) fn back(&self) -> Option<Result<TopicsView, ClientError>> {
         self.0.try_recv().ok()
     }
 }
 
 /// The leaders that take connections. Until a dead broker is declared dead, Metadata goes on naming it.
-fn look(topic: &str, access: &ConnectionConfig, addresses: &[String]) -> Result<TopicView, ClientError> {
+fn reachable_leaders(
+    topics: &Topics,
+    access: &ConnectionConfig,
+    addresses: &[String],
+) -> Result<TopicsView, ClientError> {
     let mut client = Client::connect_any(addresses, access)?;
-    let mut view = look_at_topic(&mut client, topic)?;
+    let mut view = provision::refresh(&mut client, topics)?;
     let leads = |id: &i32| view.leaders.contains(id);
-    let silent = |(id, address): &(&i32, &String)| leads(id) && client::connect(address, PATIENCE).is_err();
+    let silent =
+        |(id, address): &(&i32, &String)| leads(id) && client::connect(address, CONNECT_TIMEOUT).is_err();
     let gone: Vec<i32> = view.nodes.iter().filter(silent).map(|(id, _)| *id).collect();
-    view.leaders.iter_mut().filter(|leader| gone.contains(leader)).for_each(|leader| *leader = NOBODY);
+    view.leaders.iter_mut().filter(|leader| gone.contains(leader)).for_each(|leader| *leader = NO_LEADER);
     Ok(view)
 }
 
@@ -168,13 +183,17 @@ fn look(topic: &str, access: &ConnectionConfig, addresses: &[String]) -> Result<
 mod tests {
     use super::*;
 
-    fn view(leaders: &[i32], nodes: &[i32]) -> TopicView {
+    fn view(leaders: &[i32], nodes: &[i32]) -> TopicsView {
         let nodes = nodes.iter().map(|id| (*id, format!("h:{id}"))).collect();
-        TopicView { id: Default::default(), leaders: leaders.to_vec(), nodes }
+        TopicsView {
+            topics: Topics::new(vec![Default::default()], leaders.len()),
+            leaders: leaders.to_vec(),
+            nodes,
+        }
     }
 
     #[test]
-    fn a_partition_has_no_leader_from_the_first_no_until_another_is_named() {
+    fn a_partition_has_no_leader_from_the_first_error_until_another_is_named() {
         let mut leaders = Leaders::new(&view(&[1, 2, 1], &[1, 2, 3])).expect("leaders");
         assert_eq!((leaders.led(0), leaders.led(1), leaders.led(2)), (&[0, 2][..], &[1][..], &[][..]));
         leaders.lose(0, 0);
@@ -182,7 +201,7 @@ mod tests {
         assert_eq!((leaders.of(0), leaders.of(1), leaders.are_missing()), (None, Some(1), true));
         assert!(leaders.were_missed(0, 500) && !leaders.were_missed(1, 500));
         leaders.learn(&view(&[-1, 3, 3], &[2, 3]), 600);
-        assert_eq!((leaders.of(0), leaders.of(1)), (None, Some(1)), "who leads well is not looked for");
+        assert_eq!((leaders.of(0), leaders.of(1)), (None, Some(1)), "a working leader is kept");
         leaders.learn(&view(&[4, 2, 3], &[2, 3, 4]), 700);
         assert_eq!((leaders.of(0), leaders.address(3), leaders.are_missing()), (Some(3), "h:4", false));
         assert!(leaders.were_missed(0, 700) && !leaders.were_missed(0, 701));
@@ -190,10 +209,10 @@ mod tests {
     }
 
     #[test]
-    fn who_leads_something_is_asked_first() {
+    fn current_leaders_are_asked_first() {
         let mut leaders = Leaders::new(&view(&[1, 2], &[1, 2])).expect("leaders");
         leaders.lose(0, 0);
         assert_eq!(leaders.addresses(), ["h:2", "h:1"]);
-        assert!(Leaders::new(&view(&[1, 7], &[1])).is_err(), "nobody knows broker 7");
+        assert!(Leaders::new(&view(&[1, 7], &[1])).is_err(), "broker 7 has no address");
     }
 }

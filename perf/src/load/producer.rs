@@ -1,22 +1,25 @@
 //! One producer: takes records from its schedule, fills batches and hands them over to be sent.
 //!
-//! Batches are chosen as Kafka's default partitioner does (KIP-794): without keys, a producer fills
-//! one partition's batch, then goes on to the next; with keys, key *k* belongs to partition
-//! *k* mod partitions.
+//! Partitions are chosen as by Kafka's default partitioner (KIP-794). Without keys, a producer fills one partition's batch
+//! and then moves to the next. Key *k* belongs to partition *k* modulo the number of partitions that it writes to.
+//!
+//! By default, a request carries one batch. With a request size, it works like Java's accumulator: once a batch is full or
+//! has lingered, the request also takes the other open batches for that broker, whether they are ready or not.
 
-use std::collections::VecDeque;
-use std::rc::Rc;
+use std::ops::Range;
 
 use wire::ErrorCode;
 
 use super::LoadError;
-use super::batch_template::{BatchProducer, BatchTemplate, KEY_BYTES};
-use super::delivery::Delivery;
+use super::accumulator::{Accumulator, OpenBatch};
+use super::batch_template::{BatchProducer, KEY_BYTES};
+use super::delivery::{Delivery, RequestSize};
 use super::interval::{Counts, LatencyKind};
 use super::plan::{Acks, Pace};
 use super::random::Random;
 use super::run::{RunContext, RunCounters};
 use super::schedule::{Schedule, ScheduleSpec, Stage};
+use super::sizes;
 use super::stamp::Stamp;
 use super::transaction::{NextRecord, Transactor};
 use super::waiting::Batch;
@@ -24,17 +27,14 @@ use super::waiting::Batch;
 /// A send is late when it leaves this long after its plan although the connection was free.
 pub const LATE_NS: u64 = 1_000_000;
 
-/// A batch that is being filled.
-#[derive(Debug)]
-struct OpenBatch {
-    image: BatchTemplate,
-    /// Planned time of each record, in an open loop.
-    planned: Vec<u64>,
-    first_planned_ns: u64,
-    /// When it became full.
-    full_ns: Option<u64>,
-    first_sequence: u64,
-    bytes: u64,
+/// The result of appending a record to its partition's batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Append {
+    Added,
+    /// The record was added, and no other will fit.
+    Filled,
+    /// The batch must be sent first.
+    NoSpace,
 }
 
 /// The next record, drawn before it is known whether it fits.
@@ -47,17 +47,22 @@ struct PendingRecord {
 /// One producer.
 #[derive(Debug)]
 pub(super) struct Producer {
+    /// Its index among the producers of all threads and workers.
     index: usize,
-    /// Its connections, and what is on its way.
+    /// The flat partitions that it writes to.
+    partitions: Range<usize>,
+    /// Its connections and unacknowledged batches.
     pub(super) way: Delivery,
     schedule: Option<Schedule>,
     random: Random,
     draw: PendingRecord,
     /// Keys drawn so far.
     drawn: u64,
-    open: Vec<Option<OpenBatch>>,
-    /// Open batches by age: partition and first sequence (another one means that it has left).
-    ages: VecDeque<(usize, u64)>,
+    open: Accumulator,
+    /// Whether the next record has to wait for a connection or a leader.
+    is_blocked: bool,
+    /// When the next batch with a free connection must be sent.
+    flush_due_ns: u64,
     sticky: usize,
     id: i64,
     epoch: i16,
@@ -78,6 +83,7 @@ impl Producer {
         // Producers that go through all keys in turn start at different ones.
         let drawn = index as u64 * run.plan.keys / run.plan.producers as u64;
         let draw = draw(run, drawn, &mut random);
+        let partitions = run.plan.partitions_of(index, run.plan.producers);
         Producer {
             index,
             way: Delivery::new(index, run),
@@ -85,9 +91,11 @@ impl Producer {
             random,
             draw,
             drawn,
-            open: (0..run.plan.partitions).map(|_| None).collect(),
-            ages: VecDeque::new(),
-            sticky: index * run.plan.partitions / run.plan.producers,
+            open: Accumulator::default(),
+            is_blocked: false,
+            flush_due_ns: u64::MAX,
+            sticky: partitions.start + index * partitions.len() / run.plan.producers,
+            partitions,
             id,
             epoch,
             transactor: transactor.map(Box::new),
@@ -97,6 +105,23 @@ impl Producer {
     /// Its id and epoch, if it has one and no transactions.
     pub(super) fn identity(&self) -> Option<(i64, i16)> {
         (self.id >= 0).then_some((self.id, self.epoch))
+    }
+
+    /// Whether it lacks a connection to a broker that leads one of its partitions.
+    pub(super) fn needs(&self, run: &RunContext, node: usize) -> bool {
+        !self.way.is_connected(node) && !run.leaders.led_within(node, &self.partitions).is_empty()
+    }
+
+    /// After a tick, when the next one is needed. A socket event or a change of leaders, pace or limits also requires one.
+    pub(super) fn next_due_ns(&self, run: &RunContext, tally: &RunCounters, end_ns: u64) -> u64 {
+        // The connection to the transaction coordinator is polled.
+        if self.is_in_transaction() || (self.transactor.is_some() && !run.pace.is_open()) {
+            return 0;
+        }
+        let can_append = !self.is_blocked && tally.bytes_sent < run.bytes_max;
+        let record_ns =
+            self.schedule.as_ref().map(Schedule::due_ns).filter(|due_ns| can_append && *due_ns < end_ns);
+        record_ns.unwrap_or(u64::MAX).min(self.flush_due_ns).min(self.way.next_due_ns(run))
     }
 
     /// Begins an open loop at `start_ns`; its stages begin with the window at `window_ns`.
@@ -124,7 +149,7 @@ impl Producer {
         now_ns: u64,
         end_ns: u64,
     ) -> Result<(), LoadError> {
-        self.way.send_waiting(run, tally, now_ns)?;
+        self.way.tick(run, tally, now_ns)?;
         self.transact(run, tally, now_ns, end_ns)?;
         match run.pace {
             Pace::Open { .. } => self.tick_open(run, tally, now_ns, end_ns),
@@ -171,56 +196,70 @@ impl Producer {
         now_ns: u64,
         end_ns: u64,
     ) -> Result<(), LoadError> {
-        while let Some(due_ns) = self.schedule.as_ref().map(Schedule::due_ns)
+        (self.is_blocked, self.flush_due_ns) = (false, u64::MAX);
+        while !self.is_blocked
+            && let Some(due_ns) = self.schedule.as_ref().map(Schedule::due_ns)
             && due_ns <= now_ns
             && due_ns < end_ns
             && self.may_push()
             && tally.bytes_sent < run.bytes_max
         {
             let partition = self.partition(run);
-            let keyed = run.plan.keys > 0;
-            let full =
-                self.open[partition].as_ref().is_some_and(|o| !o.image.fits(self.draw.value_bytes, keyed));
-            if full {
-                if !self.send(run, tally, partition, due_ns, now_ns)? {
-                    return Ok(());
-                }
-                continue;
-            }
-            self.push(run, tally, partition, due_ns);
-            if let Some(schedule) = &mut self.schedule {
+            let appended = self.append(run, tally, partition, due_ns);
+            if appended != Append::NoSpace
+                && let Some(schedule) = &mut self.schedule
+            {
                 schedule.advance();
+                tally.planned(due_ns);
             }
-            tally.planned(due_ns);
-            let open = self.open[partition].as_mut().expect("a record was pushed");
-            if !open.image.fits(run.plan.sizes.min, keyed) {
-                open.full_ns = Some(due_ns);
-                if !self.send(run, tally, partition, due_ns, now_ns)? {
-                    return Ok(());
-                }
+            if appended != Append::Added && !self.send(run, tally, partition, due_ns, now_ns)? {
+                // After `Filled`, the next record may belong to another partition.
+                self.is_blocked = !self.leave_full_batch(run) && appended == Append::NoSpace;
             }
         }
-        let linger_ns = run.plan.linger.as_nanos() as u64;
+        if self.is_blocked && run.plan.request_bytes.is_none() {
+            return Ok(());
+        }
         let flush_ns = self.transactor.as_ref().and_then(|t| t.flushing_since()).unwrap_or(end_ns);
-        let mut at = 0;
-        while let Some(&(partition, first_sequence)) = self.ages.get(at) {
-            let Some(open) = self.open[partition].as_ref().filter(|o| o.first_sequence == first_sequence)
-            else {
-                self.ages.remove(at);
-                continue;
-            };
-            if !self.way.is_led(run, partition) {
-                // It fills up, and those behind it need not wait.
-                at += 1;
-                continue;
+        while let Some((partition, ready_ns)) = self.oldest_sendable(run) {
+            let due_ns = ready_ns.min(flush_ns);
+            if due_ns > now_ns {
+                self.flush_due_ns = due_ns;
+                break;
             }
-            let due_ns =
-                open.full_ns.unwrap_or(u64::MAX).min(open.first_planned_ns + linger_ns).min(flush_ns);
-            if due_ns > now_ns || !self.send(run, tally, partition, due_ns, now_ns)? {
-                return Ok(());
-            }
+            self.send(run, tally, partition, due_ns, now_ns)?;
+            self.is_blocked = false;
         }
         Ok(())
+    }
+
+    /// The partition of the next batch to send, and when that batch is ready.
+    fn oldest_sendable(&self, run: &RunContext) -> Option<(usize, u64)> {
+        let is_free = |node| self.way.free_since(run, node).is_some();
+        if !(0..run.leaders.nodes()).any(is_free) {
+            return None;
+        }
+        let routed = self.open.oldest_first().filter_map(|(partition, batch)| {
+            Some((self.way.route(run, partition)?, (partition, batch.ready_ns)))
+        });
+        // Single batches leave strictly by age. Java's accumulator drains each broker independently.
+        let candidates = if run.plan.request_bytes.is_some() { usize::MAX } else { 1 };
+        routed.take(candidates).find(|(node, _)| is_free(*node)).map(|(_, batch)| batch)
+    }
+
+    /// Moves on to the next sticky partition while a full batch waits for its connection, so that a backlog is sent in
+    /// large requests. About one request per broker is buffered.
+    fn leave_full_batch(&mut self, run: &RunContext) -> bool {
+        let capacity = run.plan.request_bytes.unwrap_or(0) / run.plan.batch_bytes * run.leaders.nodes();
+        let next = self.after_sticky(1);
+        let moves = run.plan.keys == 0
+            && self.open.len() < capacity
+            && self.open.get(next).is_none()
+            && self.way.route(run, next).is_some();
+        if moves {
+            self.sticky = next;
+        }
+        moves
     }
 
     fn tick_closed(
@@ -230,64 +269,100 @@ impl Producer {
         now_ns: u64,
     ) -> Result<(), LoadError> {
         for node in 0..run.leaders.nodes() {
-            while tally.bytes_sent < run.bytes_max
-                && self.may_push()
-                && let Some(partition) = self.way.turn(run, node)
-            {
-                loop {
-                    if run.plan.keys > 0 {
-                        self.draw.key = key_of(run, partition, &mut self.random);
-                    }
-                    self.push(run, tally, partition, now_ns);
-                    let open = self.open[partition].as_ref().expect("a record was pushed");
-                    if !open.image.fits(self.draw.value_bytes, run.plan.keys > 0) || !self.may_push() {
-                        break;
-                    }
+            while self.way.free_since(run, node).is_some() {
+                let batches = self.fill_request(run, tally, node, now_ns);
+                if batches.is_empty() {
+                    break;
                 }
-                let sent = self.send(run, tally, partition, now_ns, now_ns)?;
-                assert!(sent, "the connection was free");
+                self.dispatch(run, tally, node, batches, now_ns..now_ns)?;
             }
         }
         Ok(())
     }
 
-    /// Where the next record goes. As with Kafka's clients a partition without a leader is passed over while another has one.
-    fn partition(&mut self, run: &RunContext) -> usize {
-        let partitions = run.plan.partitions;
-        if run.plan.keys > 0 {
-            return (self.draw.key % partitions as u64) as usize;
+    /// In a closed loop, full batches for the next partitions of one broker.
+    fn fill_request(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        node: usize,
+        now_ns: u64,
+    ) -> Vec<Batch> {
+        let led = run.leaders.led_within(node, &self.partitions);
+        let (mut batches, mut size) = (Vec::new(), RequestSize::new(run));
+        for _ in led {
+            let fits = size.fits(run.plan.batch_bytes.max(self.draw.value_bytes));
+            if !fits || tally.bytes_sent >= run.bytes_max || !self.may_push() {
+                break;
+            }
+            let partition = self.way.next_in_turn(node, led);
+            if self.way.route(run, partition).is_none() {
+                continue;
+            }
+            loop {
+                if run.plan.keys > 0 {
+                    self.draw.key = self.key_for(run, partition);
+                }
+                if self.append(run, tally, partition, now_ns) != Append::Added || !self.may_push() {
+                    break;
+                }
+            }
+            let batch = self.close(run, tally, partition);
+            size.add(batch.encoded().bytes().len());
+            batches.push(batch);
         }
-        if !self.way.is_led(run, self.sticky) {
-            let mut others = (1..partitions).map(|n| (self.sticky + n) % partitions);
-            self.sticky = others.find(|other| self.way.is_led(run, *other)).unwrap_or(self.sticky);
+        batches
+    }
+
+    /// A random key that belongs to `partition`, or the partition's number if there are too few keys.
+    fn key_for(&mut self, run: &RunContext, partition: usize) -> u64 {
+        let count = self.partitions.len() as u64;
+        (partition - self.partitions.start) as u64 + count * self.random.below((run.plan.keys / count).max(1))
+    }
+
+    /// The partition for the next record. Like Kafka's clients, it avoids leaderless partitions for records without a key.
+    fn partition(&mut self, run: &RunContext) -> usize {
+        if run.plan.keys > 0 {
+            return self.partitions.start + (self.draw.key % self.partitions.len() as u64) as usize;
+        }
+        if self.way.route(run, self.sticky).is_none() {
+            let mut others = (1..self.partitions.len()).map(|steps| self.after_sticky(steps));
+            self.sticky = others.find(|other| self.way.route(run, *other).is_some()).unwrap_or(self.sticky);
         }
         self.sticky
     }
 
-    fn push(&mut self, run: &RunContext, tally: &mut RunCounters, partition: usize, planned_ns: u64) {
-        let ledger = tally.ledger(partition, self.index);
-        let sequence = ledger.next;
-        ledger.next += 1;
-        let stable = run.plan.sizes.fixed();
-        let open = self.open[partition].get_or_insert_with(|| {
-            self.ages.push_back((partition, sequence));
-            let mut image =
-                self.way.images.pop().unwrap_or_else(|| BatchTemplate::new(run.plan.batch_bytes, stable));
-            image.clear();
-            let mut planned = self.way.times.pop().unwrap_or_default();
-            planned.clear();
-            OpenBatch {
-                image,
-                planned,
-                first_planned_ns: planned_ns,
-                full_ns: None,
-                first_sequence: sequence,
-                bytes: 0,
-            }
+    fn after_sticky(&self, steps: usize) -> usize {
+        self.partitions.start + (self.sticky - self.partitions.start + steps) % self.partitions.len()
+    }
+
+    fn append(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        partition: usize,
+        planned_ns: u64,
+    ) -> Append {
+        let open = self.open.get_or_open(partition, || OpenBatch {
+            template: run.buffers.template(&run.plan),
+            planned: run.buffers.times(),
+            ready_ns: planned_ns + run.plan.linger.as_nanos() as u64,
+            first_sequence: tally.ledger(partition, self.index).next,
+            bytes: 0,
         });
-        let stamp = Stamp { run: run.id, producer: self.index as u32, sequence, planned_ns };
         let key = (run.plan.keys > 0).then_some(self.draw.key);
-        open.image.push(&stamp, key, self.draw.value_bytes, &run.filler);
+        if !open.template.fits(self.draw.value_bytes, key.is_some()) {
+            open.ready_ns = open.ready_ns.min(planned_ns);
+            return Append::NoSpace;
+        }
+        let sequence = open.first_sequence + open.template.count() as u64;
+        let stamp = Stamp {
+            run: run.id,
+            producer: self.index as u32,
+            sequence,
+            planned_ns: run.stamp_ns(planned_ns),
+        };
+        open.template_mut().push(&stamp, key, self.draw.value_bytes, &run.filler);
         if matches!(run.pace, Pace::Open { .. }) {
             open.planned.push(planned_ns);
         }
@@ -300,10 +375,15 @@ impl Producer {
         }
         self.drawn += 1;
         self.draw = draw(run, self.drawn, &mut self.random);
+        if open.template.fits(run.plan.sizes.min, key.is_some()) {
+            return Append::Added;
+        }
+        open.ready_ns = open.ready_ns.min(planned_ns);
+        Append::Filled
     }
 
-    /// Sends a partition's open batch if its leader's connection is free. Without a leader it waits out of the way, as long as
-    /// there is room.
+    /// Sends a partition's open batch, or queues it if there is no leader. Returns false if the connection is busy or the
+    /// queue is full.
     fn send(
         &mut self,
         run: &RunContext,
@@ -312,88 +392,119 @@ impl Producer {
         due_ns: u64,
         now_ns: u64,
     ) -> Result<bool, LoadError> {
-        if !self.way.is_led(run, partition) {
-            let room = self.way.has_room(run);
-            if room {
+        let Some(node) = self.way.route(run, partition) else {
+            let can_queue = self.way.can_queue(run);
+            if can_queue {
                 let batch = self.close(run, tally, partition);
-                self.way.put(batch);
+                self.way.queue(batch);
             }
-            return Ok(room);
+            return Ok(can_queue);
+        };
+        let Some(free_ns) = self.way.free_since(run, node) else { return Ok(false) };
+        let mut batches = vec![self.close(run, tally, partition)];
+        if run.plan.request_bytes.is_some() {
+            self.drain(run, tally, node, &mut batches);
         }
-        let Some(free_ns) = self.way.free_since(run, partition) else { return Ok(false) };
-        let late = u64::from(now_ns.saturating_sub(due_ns.max(free_ns)) > LATE_NS);
-        let batch = self.close(run, tally, partition);
-        let mut counts = Counts { sends: 1, late_sends: late, ..Counts::default() };
-        if run.plan.acks == Acks::None {
-            (counts.records_in, counts.bytes_in) = (batch.records, batch.bytes);
-            tally.records_acked += batch.records;
-        }
-        self.way.send(run, tally, batch)?;
-        tally.recorder.count(now_ns, counts);
+        self.dispatch(run, tally, node, batches, due_ns.max(free_ns)..now_ns)?;
         Ok(true)
     }
 
+    /// Adds a broker's other open batches to a request, oldest first, as far as they fit.
+    fn drain(&mut self, run: &RunContext, tally: &mut RunCounters, node: usize, batches: &mut Vec<Batch>) {
+        let mut size = RequestSize::new(run);
+        size.add(batches[0].encoded().bytes().len());
+        let others =
+            self.open.oldest_first().filter(|(partition, _)| self.way.route(run, *partition) == Some(node));
+        let others: Vec<_> =
+            others.map(|(partition, open)| (partition, open.template.plain_bytes())).collect();
+        for (partition, plain_bytes) in others {
+            if !size.fits(plain_bytes) {
+                break;
+            }
+            let batch = self.close(run, tally, partition);
+            size.add(batch.encoded().bytes().len());
+            batches.push(batch);
+        }
+    }
+
+    /// Sends and counts a request. `delay` runs from the earliest time at which it could have been sent until now.
+    fn dispatch(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        node: usize,
+        batches: Vec<Batch>,
+        delay: Range<u64>,
+    ) -> Result<(), LoadError> {
+        let late_sends = u64::from(delay.end.saturating_sub(delay.start) > LATE_NS);
+        let mut counts = Counts { sends: 1, late_sends, ..Counts::default() };
+        if run.plan.acks == Acks::None {
+            counts.records_in = batches.iter().map(|batch| batch.records).sum();
+            counts.bytes_in = batches.iter().map(|batch| batch.bytes).sum();
+            tally.records_acked += counts.records_in;
+        }
+        self.way.send(node, run, tally, batches)?;
+        tally.recorder.count(delay.end, counts);
+        Ok(())
+    }
+
     /// Seals a partition's open batch.
-    fn close(&mut self, run: &RunContext, tally: &RunCounters, partition: usize) -> Batch {
-        let OpenBatch { mut image, planned, first_sequence, bytes, .. } =
-            self.open[partition].take().expect("only an open batch is sent");
+    fn close(&mut self, run: &RunContext, tally: &mut RunCounters, partition: usize) -> Batch {
+        let mut open = self.open.take(partition).expect("only an open batch is sent");
         if partition == self.sticky {
-            self.sticky = (self.sticky + 1) % run.plan.partitions;
+            self.sticky = self.after_sticky(1);
         }
-        while self
-            .ages
-            .front()
-            .is_some_and(|&(p, s)| self.open[p].as_ref().is_none_or(|o| o.first_sequence != s))
-        {
-            self.ages.pop_front();
-        }
-        let records = image.count() as u64;
+        let (first_sequence, records) = (open.first_sequence, open.template.count() as u64);
+        tally.ledger(partition, self.index).next = first_sequence + records;
         // Sequence numbers of a producer wrap at 2^31 (KIP-98).
         let base_sequence = if self.id < 0 { -1 } else { (first_sequence & 0x7FFF_FFFF) as i32 };
         let sender = match &mut self.transactor {
             Some(transactor) => transactor.seal(partition, records),
             None => BatchProducer { id: self.id, epoch: self.epoch, base_sequence, is_transactional: false },
         };
-        image.seal(sender, tally.wall_ms, run.plan.codec);
+        open.template_mut().seal(
+            sender,
+            tally.wall_ms,
+            run.plan.codec,
+            &mut run.buffers.compressor.borrow_mut(),
+        );
         Batch {
-            correlation_id: 0,
             partition,
             first_sequence,
             records,
-            bytes,
-            planned,
+            bytes: open.bytes,
+            planned: open.planned,
             sent_ns: 0,
-            image: Some(Rc::new(image)),
+            template: Some(open.template),
             refused: ErrorCode::None,
         }
     }
 
-    /// Whether nothing is due before `end_ns`, open or on its way.
+    /// Whether every record scheduled before `end_ns` has been sent and completed.
     pub(super) fn is_drained(&self, run: &RunContext, tally: &RunCounters, end_ns: u64) -> bool {
         let planned =
             self.schedule.as_ref().is_none_or(|s| s.due_ns() >= end_ns) || tally.bytes_sent >= run.bytes_max;
-        planned && self.open.iter().all(Option::is_none) && self.way.is_clear() && !self.is_in_transaction()
+        planned && self.open.len() == 0 && self.way.is_clear() && !self.is_in_transaction()
     }
 
-    /// Gives up what is not acknowledged at `now_ns`, and what was planned before `end_ns` but never sent. All of it took
-    /// until now at least, and counts so: without it, a broker that answers nothing would look as fast as it was before.
+    /// Gives up unacknowledged records and those scheduled before `end_ns` but never sent. Their latency counts up to
+    /// `now_ns`; otherwise a broker that stops responding would look as fast as before.
     pub(super) fn abandon(mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64, end_ns: u64) {
         let unsent = |tally: &mut RunCounters, planned_ns| {
             tally.recorder.latency(LatencyKind::Response, planned_ns, planned_ns, now_ns);
         };
-        for (partition, open) in self.open.iter_mut().enumerate() {
-            if let Some(open) = open.take() {
-                open.planned.iter().for_each(|&planned_ns| unsent(tally, planned_ns));
-                let ledger = tally.ledger(partition, self.index);
-                ledger.unsure.push(open.first_sequence..ledger.next);
-            }
+        for (partition, open) in self.open.into_batches() {
+            open.planned.iter().for_each(|&planned_ns| unsent(tally, planned_ns));
+            let ledger = tally.ledger(partition, self.index);
+            ledger.next += open.template.count() as u64;
+            ledger.unsure.insert(open.first_sequence..ledger.next);
         }
         self.way.abandon(run, tally, now_ns);
         while let Some(schedule) = &mut self.schedule
             && schedule.due_ns() < end_ns
         {
             tally.planned(schedule.due_ns());
-            // What the plan's own bytes kept back, no broker is to blame for.
+            // Records held back by the byte limit say nothing about the broker.
             if tally.bytes_sent < run.bytes_max {
                 unsent(tally, schedule.due_ns());
             }
@@ -403,14 +514,8 @@ impl Producer {
 }
 
 fn draw(run: &RunContext, drawn: u64, random: &mut Random) -> PendingRecord {
-    let sizes = run.plan.sizes;
-    let spread = (sizes.max - sizes.min) as u64 + 1;
-    let value_bytes = sizes.min + if spread > 1 { random.below(spread) as usize } else { 0 };
-    PendingRecord { value_bytes, key: run.keys.draw(drawn, random) }
-}
-
-/// A random key that belongs to `partition` (or the partition's number, if there are too few keys).
-fn key_of(run: &RunContext, partition: usize, random: &mut Random) -> u64 {
-    let partitions = run.plan.partitions as u64;
-    partition as u64 + partitions * random.below((run.plan.keys / partitions).max(1))
+    PendingRecord {
+        value_bytes: sizes::draw(run.plan.sizes, &run.plan.size_weights, random),
+        key: run.keys.draw(drawn, random),
+    }
 }

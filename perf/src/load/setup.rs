@@ -1,4 +1,4 @@
-//! Before the load: the topic, its leaders, the connections, the producers' ids.
+//! Blocking requests for topic administration, metadata and producer IDs.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -12,20 +12,16 @@ use wire::{
 use super::client::{Client, ClientError, host_port};
 
 /// How long a new topic may take until every partition has a leader.
-const LEADERS_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const LEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How often its metadata is asked for meanwhile.
-const LEADERS_POLL: Duration = Duration::from_millis(20);
+pub(super) const LEADERS_POLL: Duration = Duration::from_millis(20);
 
 /// How long a broker may take to create or delete a topic, ms.
-const TIMEOUT_MS: i32 = 30_000;
-
-/// Partitions that are asked for at once. Kafka's controller refuses a request that becomes more than 10,000 records
-/// (POLICY_VIOLATION), and each partition is one.
-const PARTITIONS_AT_ONCE: i32 = 9_000;
+pub(super) const TIMEOUT_MS: i32 = 30_000;
 
 /// The leader of a partition that has none.
-pub(super) const NOBODY: i32 = -1;
+pub(super) const NO_LEADER: i32 = -1;
 
 /// A topic as a client sees it.
 #[derive(Clone, Debug)]
@@ -38,12 +34,20 @@ pub struct TopicView {
     pub nodes: HashMap<i32, String>,
 }
 
-fn refused(what: impl Into<String>, code: ErrorCode, detail: Option<impl Into<String>>) -> ClientError {
+pub(super) fn refused(
+    what: impl Into<String>,
+    code: ErrorCode,
+    detail: Option<impl Into<String>>,
+) -> ClientError {
     ClientError::Refused { what: what.into(), code, detail: detail.map(Into::into) }
 }
 
-/// What a broker answered to one thing that it was asked to do.
-fn done(what: String, code: ErrorCode, detail: Option<impl Into<String>>) -> Result<(), ClientError> {
+/// Turns a response's error code into a result.
+pub(super) fn check(
+    what: String,
+    code: ErrorCode,
+    detail: Option<impl Into<String>>,
+) -> Result<(), ClientError> {
     if code.is_err() { Err(refused(what, code, detail)) } else { Ok(()) }
 }
 
@@ -55,68 +59,63 @@ pub fn create_topic(
     replication: i16,
     configs: &[(String, String)],
 ) -> Result<(), ClientError> {
-    let configs = configs.iter().map(|(name, value)| create_topics::TopicConfig { name, value: Some(value) });
-    let topic = create_topics::Topic {
-        name,
-        num_partitions: partitions,
-        replication_factor: replication,
-        configs: configs.collect(),
-        ..create_topics::Topic::default()
-    };
-    let request =
-        create_topics::Request { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
-    let answer: create_topics::Response<'_> = client.call(&request)?;
-    let of = answer.topics.into_iter().next();
-    of.map_or(Ok(()), |t| done(format!("cannot create topic {name}"), t.error_code, t.error_message))
+    let names = [name];
+    let request = creation_request(&names, partitions, replication, configs);
+    let response: create_topics::Response<'_> = client.call(&request)?;
+    let of = response.topics.into_iter().next();
+    of.map_or(Ok(()), |t| check(format!("cannot create topic {name}"), t.error_code, t.error_message))
 }
 
-/// Creates a topic of any size: one of very many partitions begins with as many as one request may ask for and grows.
-/// `on_created` is called as soon as the topic exists, because growing it may still fail.
-pub fn create_topic_of(
-    client: &mut Client,
-    name: &str,
+pub(super) fn creation_request<'a>(
+    names: &'a [impl AsRef<str>],
     partitions: i32,
     replication: i16,
-    configs: &[(String, String)],
-    on_created: impl FnOnce(),
-) -> Result<(), ClientError> {
-    // A broker that cannot grow topics makes them as they are asked for.
-    let grows = client.versions().of(ApiKey::CreatePartitions).is_some();
-    let mut there = if grows { partitions.min(PARTITIONS_AT_ONCE) } else { partitions };
-    create_topic(client, name, there, replication, configs)?;
-    on_created();
-    while there < partitions {
-        // One that has no leaders yet may be unknown to the next request.
-        await_topic(client, name, Some(there))?;
-        there = there.saturating_add(PARTITIONS_AT_ONCE).min(partitions);
-        grow_topic(client, name, there)?;
-    }
-    Ok(())
+    configs: &'a [(String, String)],
+) -> create_topics::Request<'a> {
+    let configs = configs.iter().map(|(name, value)| create_topics::TopicConfig { name, value: Some(value) });
+    let topics = names.iter().map(|name| create_topics::Topic {
+        name: name.as_ref(),
+        num_partitions: partitions,
+        replication_factor: replication,
+        configs: configs.clone().collect(),
+        ..create_topics::Topic::default()
+    });
+    create_topics::Request { topics: topics.collect(), timeout_ms: TIMEOUT_MS, validate_only: false }
 }
 
-fn grow_topic(client: &mut Client, name: &str, count: i32) -> Result<(), ClientError> {
+pub(super) fn grow_topic(client: &mut Client, name: &str, count: i32) -> Result<(), ClientError> {
     let topic = create_partitions::Topic { name, count, assignments: None };
     let request =
         create_partitions::Request { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
-    let answer: create_partitions::Response<'_> = client.call(&request)?;
-    let of = answer.results.into_iter().next();
+    let response: create_partitions::Response<'_> = client.call(&request)?;
+    let of = response.results.into_iter().next();
     of.map_or(Ok(()), |t| {
-        done(format!("cannot increase topic {name} to {count} partitions"), t.error_code, t.error_message)
+        check(format!("cannot increase topic {name} to {count} partitions"), t.error_code, t.error_message)
     })
+}
+
+pub(super) fn deletion_request<'a>(
+    client: &Client,
+    names: &'a [impl AsRef<str>],
+) -> delete_topics::Request<'a> {
+    let names = names.iter().map(AsRef::as_ref);
+    let mut request = delete_topics::Request { timeout_ms: TIMEOUT_MS, ..delete_topics::Request::default() };
+    if client.versions().of(ApiKey::DeleteTopics).is_some_and(|version| version < 6) {
+        request.topic_names = names.collect();
+    } else {
+        request.topics =
+            names.map(|name| delete_topics::Topic { name: Some(name), ..Default::default() }).collect();
+    }
+    request
 }
 
 /// Deletes a topic.
 pub fn delete_topic(client: &mut Client, name: &str) -> Result<(), ClientError> {
-    let by_name = client.versions().of(ApiKey::DeleteTopics).is_some_and(|v| v < 6);
-    let mut request = delete_topics::Request { timeout_ms: TIMEOUT_MS, ..delete_topics::Request::default() };
-    if by_name {
-        request.topic_names = vec![name];
-    } else {
-        request.topics = vec![delete_topics::Topic { name: Some(name), ..delete_topics::Topic::default() }];
-    }
-    let answer: delete_topics::Response<'_> = client.call(&request)?;
-    let of = answer.responses.into_iter().next();
-    of.map_or(Ok(()), |t| done(format!("cannot delete topic {name}"), t.error_code, t.error_message))
+    let names = [name];
+    let request = deletion_request(client, &names);
+    let response: delete_topics::Response<'_> = client.call(&request)?;
+    let of = response.responses.into_iter().next();
+    of.map_or(Ok(()), |t| check(format!("cannot delete topic {name}"), t.error_code, t.error_message))
 }
 
 /// Mentions a topic to the broker as a producer does: it may create it.
@@ -133,35 +132,69 @@ pub fn ask_for_topic(client: &mut Client, name: &str) -> Result<(), ClientError>
 
 /// Describes a topic that exists; `None` while some partition has no leader.
 pub fn view_topic(client: &mut Client, name: &str) -> Result<Option<TopicView>, ClientError> {
-    let view = look_at_topic(client, name)?;
-    Ok(Some(view).filter(|view| !view.leaders.is_empty() && !view.leaders.contains(&NOBODY)))
+    let (mut topics, nodes) = describe_topics(client, &[name.to_owned()])?;
+    let topic = topics.remove(0);
+    topic.check(name)?;
+    let view = TopicView { id: topic.id, leaders: topic.leaders, nodes };
+    Ok(Some(view).filter(|view| !view.leaders.is_empty() && !view.leaders.contains(&NO_LEADER)))
 }
 
-/// Describes a topic that exists as it is now: a partition without a leader has [`NOBODY`], one that cannot be described yet
-/// has no partitions.
-pub(super) fn look_at_topic(client: &mut Client, name: &str) -> Result<TopicView, ClientError> {
-    let topic = metadata::RequestTopic { name: Some(name), ..metadata::RequestTopic::default() };
+/// One topic in a Metadata response.
+#[derive(Debug)]
+pub(super) struct TopicMetadata {
+    pub(super) error: ErrorCode,
+    pub(super) id: Uuid,
+    /// The node ID of each partition's leader, or [`NO_LEADER`]. Empty if there is an error.
+    pub(super) leaders: Vec<i32>,
+}
+
+impl TopicMetadata {
+    fn failed(error: ErrorCode) -> TopicMetadata {
+        TopicMetadata { error, id: Uuid::nil(), leaders: Vec::new() }
+    }
+
+    fn of(topic: &mut metadata::Topic<'_>) -> TopicMetadata {
+        if topic.error_code.is_err() {
+            return TopicMetadata::failed(topic.error_code);
+        }
+        topic.partitions.sort_by_key(|p| p.partition_index);
+        let leader = |p: &metadata::Partition| if p.error_code.is_err() { NO_LEADER } else { p.leader_id };
+        TopicMetadata {
+            error: ErrorCode::None,
+            id: topic.topic_id,
+            leaders: topic.partitions.iter().map(leader).collect(),
+        }
+    }
+
+    /// Fails if the topic does not exist or has a permanent error.
+    pub(super) fn check(&self, name: &str) -> Result<(), ClientError> {
+        if self.error.is_retriable() && self.error != ErrorCode::UnknownTopicOrPartition {
+            return Ok(());
+        }
+        check(format!("cannot describe topic {name}"), self.error, None::<String>)
+    }
+}
+
+/// The metadata of each topic in the order of `names`, and the brokers' addresses by node ID.
+pub(super) fn describe_topics(
+    client: &mut Client,
+    names: &[String],
+) -> Result<(Vec<TopicMetadata>, HashMap<i32, String>), ClientError> {
+    let topics = names.iter().map(|name| metadata::RequestTopic { name: Some(name), ..Default::default() });
     let request = metadata::Request {
-        topics: Some(vec![topic]),
+        topics: Some(topics.collect()),
         allow_auto_topic_creation: false,
         ..metadata::Request::default()
     };
-    let answer: metadata::Response<'_> = client.call(&request)?;
-    let nodes = answer.brokers.iter().map(|b| (b.node_id, host_port(&b.host, b.port))).collect();
-    let mut view = TopicView { id: Uuid::nil(), leaders: Vec::new(), nodes };
-    let Some(topic) = answer.topics.into_iter().next() else { return Ok(view) };
-    let unknown = topic.error_code == ErrorCode::UnknownTopicOrPartition;
-    if unknown || (topic.error_code.is_err() && !topic.error_code.is_retriable()) {
-        return Err(refused(format!("cannot describe topic {name}"), topic.error_code, None::<String>));
-    }
-    if topic.error_code.is_err() {
-        return Ok(view);
-    }
-    let mut partitions = topic.partitions;
-    partitions.sort_by_key(|p| p.partition_index);
-    let leader = |p: &metadata::Partition| if p.error_code.is_err() { NOBODY } else { p.leader_id };
-    (view.id, view.leaders) = (topic.topic_id, partitions.iter().map(leader).collect());
-    Ok(view)
+    let mut response: metadata::Response<'_> = client.call(&request)?;
+    let nodes = response.brokers.iter().map(|b| (b.node_id, host_port(&b.host, b.port))).collect();
+    let mut found: HashMap<_, _> = response
+        .topics
+        .iter_mut()
+        .filter_map(|topic| Some((topic.name.take()?, TopicMetadata::of(topic))))
+        .collect();
+    let omitted = || TopicMetadata::failed(ErrorCode::LeaderNotAvailable);
+    Ok((names.iter().map(|name| found.remove(name.as_str()).unwrap_or_else(omitted)).collect(), nodes))
 }
 
 /// Describes a topic as soon as every partition has a leader, and as many are known as there are to be.
@@ -195,11 +228,11 @@ pub fn producer_identity(client: &mut Client) -> Result<(i64, i16), ClientError>
     };
     let deadline = Instant::now() + LEADERS_TIMEOUT;
     loop {
-        let answer: init_producer_id::Response = client.call(&request)?;
+        let response: init_producer_id::Response = client.call(&request)?;
         // A broker of Kafka that has just started has to get its first ids from the controller.
-        if !answer.error_code.is_retriable() || Instant::now() > deadline {
-            done("cannot get a producer id".to_string(), answer.error_code, None::<String>)?;
-            return Ok((answer.producer_id, answer.producer_epoch));
+        if !response.error_code.is_retriable() || Instant::now() > deadline {
+            check("cannot get a producer id".to_string(), response.error_code, None::<String>)?;
+            return Ok((response.producer_id, response.producer_epoch));
         }
         std::thread::sleep(LEADERS_POLL);
     }
@@ -221,10 +254,10 @@ pub fn topic_configs(
     };
     let request =
         describe_configs::Request { resources: vec![resource], ..describe_configs::Request::default() };
-    let answer: describe_configs::Response<'_> = client.call(&request)?;
+    let response: describe_configs::Response<'_> = client.call(&request)?;
     let mut found = HashMap::new();
-    for result in answer.results {
-        done(format!("cannot describe configs of {topic}"), result.error_code, result.error_message)?;
+    for result in response.results {
+        check(format!("cannot describe configs of {topic}"), result.error_code, result.error_message)?;
         let known =
             result.configs.into_iter().filter_map(|c| Some((c.name.into_owned(), c.value?.into_owned())));
         found.extend(known);

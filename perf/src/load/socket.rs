@@ -14,18 +14,32 @@ use super::delay::Delay;
 use super::login::{self, LoginError, SaslSession};
 use super::stream::Stream;
 
-/// Receive buffers start at this size and double while a frame does not fit.
-const INBOX_BYTES_MIN: usize = 64 << 10;
+/// The initial receive buffer. It holds a few Produce responses, which is all that most connections need.
+const INBOX_BYTES_MIN: usize = 256;
 
-/// A request on its way out: protocol bytes around a batch that is never copied.
+/// Up to this size, a receive buffer doubles whenever reads fill it. Beyond, it grows only for a frame that does not fit.
+const INBOX_BYTES_BUSY: usize = 64 << 10;
+
+/// A request being sent: protocol bytes around record batches that are never copied.
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
-    /// Frame length, header and body up to the batch.
+    /// The frame without its batches.
     pub(super) head: Vec<u8>,
-    /// The batch, none for requests without one.
-    pub(super) image: Option<Rc<BatchTemplate>>,
-    /// What follows the batch.
-    pub(super) tail: Vec<u8>,
+    /// Each batch with its position in `head`, in ascending order.
+    pub(super) batches: Vec<(usize, Rc<BatchTemplate>)>,
+}
+
+impl Outgoing {
+    fn slices(&self) -> Vec<IoSlice<'_>> {
+        let mut slices = Vec::with_capacity(2 * self.batches.len() + 1);
+        let mut from = 0;
+        for (at, batch) in &self.batches {
+            slices.extend([IoSlice::new(&self.head[from..*at]), IoSlice::new(batch.bytes())]);
+            from = *at;
+        }
+        slices.push(IoSlice::new(&self.head[from..]));
+        slices
+    }
 }
 
 /// How a connection ended.
@@ -109,15 +123,19 @@ impl Socket {
         })
     }
 
-    /// Makes the way longer, by so much in each direction.
+    /// Adds simulated latency in each direction.
     pub(super) fn delay(&mut self, one_way: Duration) {
         self.delay.set(one_way);
     }
 
-    /// Whether something has come to the end of a longer way by now: then it must be flushed and filled, though the
-    /// kernel has no news of it.
+    /// Whether delayed data is due. The socket must then be flushed and filled, although epoll reports nothing.
     pub(super) fn is_due(&self, now_ns: u64) -> bool {
-        self.delay.is_due(now_ns)
+        self.next_due_ns() <= now_ns
+    }
+
+    /// When delayed data is next due, or `u64::MAX`.
+    pub(super) fn next_due_ns(&self) -> u64 {
+        self.delay.next_due_ns()
     }
 
     pub(super) fn stream(&self) -> &TcpStream {
@@ -138,13 +156,9 @@ impl Socket {
     ///
     /// # Panics
     /// If the last frame is not out yet.
-    pub(super) fn send(
-        &mut self,
-        fill: impl FnOnce(&mut Outgoing),
-    ) -> Result<Option<Rc<BatchTemplate>>, SocketError> {
+    pub(super) fn send(&mut self, fill: impl FnOnce(&mut Outgoing)) -> Result<(), SocketError> {
         assert!(self.is_idle(), "one frame at a time");
         self.out.head.clear();
-        self.out.tail.clear();
         fill(&mut self.out);
         if let Some(session) = self.session.as_mut().filter(|session| session.is_due()) {
             let handshake = Outgoing { head: session.begin(), ..Outgoing::default() };
@@ -154,49 +168,48 @@ impl Socket {
     }
 
     /// Sends `out`.
-    fn start(&mut self) -> Result<Option<Rc<BatchTemplate>>, SocketError> {
+    fn start(&mut self) -> Result<(), SocketError> {
         if self.delay.is_on() {
             self.delay.leave(now_ns(), std::mem::take(&mut self.out));
-            return Ok(None);
+            return Ok(());
         }
         self.sent = Some(0);
         self.flush()
     }
 
-    /// Sends on. Returns the image once the whole frame is out.
-    pub(super) fn flush(&mut self) -> Result<Option<Rc<BatchTemplate>>, SocketError> {
+    /// Writes as much of the current frame as the kernel accepts.
+    pub(super) fn flush(&mut self) -> Result<(), SocketError> {
         if self.sent.is_none()
             && self.delay.is_leaving()
             && let Some(frame) = self.delay.left(now_ns())
         {
             (self.out, self.sent) = (frame, Some(0));
         }
-        while let Some(sent) = self.sent {
-            let body = self.out.image.as_ref().map_or(&[][..], |image| image.bytes());
-            let parts = [&self.out.head[..], body, &self.out.tail[..]];
-            let total: usize = parts.iter().map(|p| p.len()).sum();
-            if sent == total {
-                match self.stream.flush() {
-                    Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(None),
-                    flushed => flushed?,
+        match self.write() {
+            Err(e) if e.kind() == ErrorKind::WouldBlock => Ok(()),
+            written => Ok(written?),
+        }
+    }
+
+    fn write(&mut self) -> io::Result<()> {
+        let Some(sent) = &mut self.sent else { return Ok(()) };
+        let mut slices = self.out.slices();
+        let mut unsent = &mut slices[..];
+        IoSlice::advance_slices(&mut unsent, *sent);
+        while !unsent.is_empty() {
+            match self.stream.write_vectored(unsent) {
+                Ok(bytes) => {
+                    *sent += bytes;
+                    IoSlice::advance_slices(&mut unsent, bytes);
                 }
-                self.sent = None;
-                return Ok(self.out.image.take());
-            }
-            let mut skip = sent;
-            let slices = parts.map(|part| {
-                let from = skip.min(part.len());
-                skip -= from;
-                IoSlice::new(&part[from..])
-            });
-            match self.stream.write_vectored(&slices) {
-                Ok(n) => self.sent = Some(sent + n),
-                Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(None),
                 Err(e) if e.kind() == ErrorKind::Interrupted => {}
-                Err(e) => return Err(e.into()),
+                Err(e) => return Err(e),
             }
         }
-        Ok(None)
+        self.stream.flush()?;
+        self.sent = None;
+        self.out.batches.clear();
+        Ok(())
     }
 
     /// Takes what the kernel has; false when there is nothing new.
@@ -210,6 +223,9 @@ impl Socket {
 
     /// At most one buffer full.
     fn receive(&mut self) -> Result<bool, SocketError> {
+        if self.end == self.inbox.len() && self.end < INBOX_BYTES_BUSY {
+            self.inbox.resize(2 * self.end, 0);
+        }
         if self.start == self.end {
             (self.start, self.end) = (0, 0);
         }

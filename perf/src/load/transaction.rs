@@ -10,10 +10,14 @@
 //! Only an open one takes records. Those that fall due meanwhile wait in the schedule, their clocks running. None is aborted:
 //! a refusal that does not pass ends the run.
 
+use std::ops::Range;
+
+use rustc_hash::FxHashMap;
 use wire::{ApiKey, ErrorCode, Message, Reader, ResponseHeader, add_partitions_to_txn, end_txn};
 
 use super::LoadError;
 use super::batch_template::BatchProducer;
+use super::client::Client;
 use super::coordinator::Coordinator;
 use super::plan::{TRANSACTION_TIME_MAX, TransactionSize};
 use super::run::{RunContext, RunCounters, TransactionProtocol};
@@ -50,19 +54,26 @@ pub(super) struct Transactor {
     records: u64,
     unsealed: u64,
     /// Records that each partition got in this epoch.
-    sequences: Vec<u64>,
+    sequences: FxHashMap<usize, u64>,
+    /// The flat partitions that the producer writes to.
+    partitions: Range<usize>,
 }
 
 impl Transactor {
-    /// That of producer `index` (blocking); `None` in a run without transactions.
-    pub(super) fn connect(index: usize, run: &RunContext) -> Result<Option<Transactor>, LoadError> {
+    /// Takes the coordinator connection and producer ID of producer `index`; `None` in a run without transactions.
+    pub(super) fn new(
+        index: usize,
+        run: &RunContext,
+        client: Client,
+        (producer_id, epoch): (i64, i16),
+    ) -> Result<Option<Transactor>, LoadError> {
         let Some((size, protocol)) = run.plan.transaction.zip(run.transactions) else { return Ok(None) };
         let (records_max, length) = match size {
             TransactionSize::Records(records) => (records, TRANSACTION_TIME_MAX),
             TransactionSize::Time(length) => (u64::MAX, length),
         };
         let id = run.transactional_id(index);
-        let (coordinator, (producer_id, epoch)) = Coordinator::connect(&id, run)?;
+        let coordinator = Coordinator::new(&id, client, run)?;
         Ok(Some(Transactor {
             id,
             producer_id,
@@ -74,7 +85,8 @@ impl Transactor {
             state: State::Idle,
             records: 0,
             unsealed: 0,
-            sequences: vec![0; run.plan.partitions],
+            sequences: FxHashMap::default(),
+            partitions: run.plan.partitions_of(index, run.plan.producers),
         }))
     }
 
@@ -101,8 +113,9 @@ impl Transactor {
 
     /// What the header of a batch of so many records says.
     pub(super) fn seal(&mut self, partition: usize, records: u64) -> BatchProducer {
-        let base_sequence = (self.sequences[partition] & 0x7FFF_FFFF) as i32;
-        self.sequences[partition] += records;
+        let sequence = self.sequences.entry(partition).or_default();
+        let base_sequence = (*sequence & 0x7FFF_FFFF) as i32;
+        *sequence += records;
         self.unsealed -= records;
         BatchProducer { id: self.producer_id, epoch: self.epoch, base_sequence, is_transactional: true }
     }
@@ -152,12 +165,15 @@ impl Transactor {
 
     /// All partitions in one request: one round trip for each would be the generator's cost.
     fn ask_to_add(&mut self, run: &RunContext, version: i16) {
-        let partitions = (0..run.plan.partitions as i32).collect();
+        let grouped =
+            run.topics.group(self.partitions.clone().map(|flat| (flat, ())), |partition, ()| partition);
+        let topic =
+            |(topic, partitions)| add_partitions_to_txn::Topic { name: run.topics.name(topic), partitions };
         let request = add_partitions_to_txn::Request {
             v3_and_below_transactional_id: &self.id,
             v3_and_below_producer_id: self.producer_id,
             v3_and_below_producer_epoch: self.epoch,
-            v3_and_below_topics: vec![add_partitions_to_txn::Topic { name: &run.plan.topic, partitions }],
+            v3_and_below_topics: grouped.into_iter().map(topic).collect(),
             ..add_partitions_to_txn::Request::default()
         };
         self.coordinator.ask(run, version, &request);
@@ -178,7 +194,7 @@ impl Transactor {
             answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
         let errors = results.map(|result| result.partition_error_code).filter(|code| code.is_err());
         let cause = errors.min_by_key(|code| *code == ErrorCode::OperationNotAttempted);
-        self.is_granted(run, tally, cause.unwrap_or(ErrorCode::None), now_ns)
+        self.is_granted(tally, cause.unwrap_or(ErrorCode::None), now_ns)
     }
 
     fn ask_to_commit(&mut self, run: &RunContext) {
@@ -204,20 +220,21 @@ impl Transactor {
         if !answer.error_code.is_err() && answer.producer_id >= 0 {
             // Each end brings a new epoch, in which numbers begin anew (KIP-890).
             (self.producer_id, self.epoch) = (answer.producer_id, answer.producer_epoch);
-            self.sequences.fill(0);
+            self.sequences.clear();
         }
-        self.is_granted(run, tally, answer.error_code, now_ns)
+        self.is_granted(tally, answer.error_code, now_ns)
     }
 
     fn is_granted(
         &mut self,
-        run: &RunContext,
         tally: &mut RunCounters,
         code: ErrorCode,
         now_ns: u64,
     ) -> Result<bool, LoadError> {
         if code.is_err() {
-            self.coordinator.refused(run, code, now_ns)?;
+            if !self.coordinator.retry(code, now_ns) {
+                return Err(LoadError::Transaction { code });
+            }
             tally.retried(now_ns);
         }
         Ok(!code.is_err())

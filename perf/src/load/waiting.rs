@@ -1,7 +1,7 @@
-//! Batches on their way to a leader, and those that wait for one.
+//! Sealed batches, and the queue of those that wait for a leader.
 //!
-//! A broker takes the batches of an idempotent producer in order alone, so what waits is sent by sequence, and nothing new
-//! of a partition before it. A batch that is sent again has the same number: whoever has it already says where it is.
+//! A broker accepts an idempotent producer's batches only in order, so queued batches are sent by sequence and before any
+//! new batch of their partition. A retry keeps its sequence, which lets the broker detect a duplicate.
 
 use std::rc::Rc;
 
@@ -12,7 +12,6 @@ use super::batch_template::BatchTemplate;
 /// A sealed batch.
 #[derive(Debug)]
 pub(super) struct Batch {
-    pub(super) correlation_id: i32,
     pub(super) partition: usize,
     pub(super) first_sequence: u64,
     pub(super) records: u64,
@@ -22,9 +21,16 @@ pub(super) struct Batch {
     /// When it left first; 0 before that.
     pub(super) sent_ns: u64,
     /// Its bytes, as long as they may have to be sent again.
-    pub(super) image: Option<Rc<BatchTemplate>>,
+    pub(super) template: Option<Rc<BatchTemplate>>,
     /// Why it was refused the last time.
     pub(super) refused: ErrorCode,
+}
+
+impl Batch {
+    /// The encoded batch.
+    pub(super) fn encoded(&self) -> &Rc<BatchTemplate> {
+        self.template.as_ref().expect("a batch keeps its buffer while it may be sent")
+    }
 }
 
 /// Batches that wait for the leader of their partition.
@@ -69,14 +75,13 @@ mod tests {
 
     fn batch(partition: usize, first_sequence: u64) -> Batch {
         Batch {
-            correlation_id: 0,
             partition,
             first_sequence,
             records: 1,
             bytes: 1,
             planned: Vec::new(),
             sent_ns: 0,
-            image: None,
+            template: None,
             refused: ErrorCode::None,
         }
     }

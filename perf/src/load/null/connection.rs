@@ -6,13 +6,15 @@ use std::net::TcpStream;
 use std::time::Instant;
 
 use bytes::Bytes;
-use wire::{Segment, Writer};
+use wire::{DecodeError, Segment, Writer};
 
-use super::handlers::{RequestOutcome, answer};
-use super::state::State;
+use super::handlers::RequestOutcome;
 
-/// Receive buffer at first; it grows to the largest request.
-const INBOX_BYTES: usize = 256 << 10;
+/// The initial receive buffer, small because there may be thousands of idle clients.
+const INBOX_BYTES_MIN: usize = 1 << 10;
+
+/// Up to this size, the buffer doubles whenever reads fill it. Beyond, it grows only for a request that does not fit.
+const INBOX_BYTES_BUSY: usize = 256 << 10;
 
 /// The largest request.
 const FRAME_BYTES_MAX: usize = 512 << 20;
@@ -41,7 +43,7 @@ impl Connection {
         stream.set_nonblocking(true)?;
         Ok(Connection {
             stream,
-            inbox: vec![0; INBOX_BYTES],
+            inbox: vec![0; INBOX_BYTES_MIN],
             start: 0,
             end: 0,
             outbox: Outbox::default(),
@@ -54,9 +56,12 @@ impl Connection {
         self.waits_until
     }
 
-    /// Answers what is there, reads what has come, until the socket, a fetch or an unread answer
-    /// stands in the way.
-    pub(super) fn go_on(&mut self, state: &mut State, out: &mut Writer) -> io::Result<()> {
+    /// Reads and handles requests until the socket is empty, a fetch is delayed, or too many responses are unread.
+    pub(super) fn serve(
+        &mut self,
+        out: &mut Writer,
+        mut handle: impl FnMut(&[u8], Option<Instant>, &mut Writer) -> Result<RequestOutcome, DecodeError>,
+    ) -> io::Result<()> {
         loop {
             while let Some((from, to)) = self.frame()? {
                 if self.outbox.bytes > UNREAD_BYTES_MAX {
@@ -66,9 +71,9 @@ impl Connection {
                     }
                 }
                 out.clear();
-                let answered = answer(&self.inbox[from..to], state, self.waits_until, out)
+                let outcome = handle(&self.inbox[from..to], self.waits_until, out)
                     .map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))?;
-                match answered {
+                match outcome {
                     RequestOutcome::Later(until) => {
                         self.waits_until = Some(until);
                         return self.outbox.flush(&mut self.stream);
@@ -98,11 +103,12 @@ impl Connection {
 
     /// Takes what the kernel has, at most what fits; false when there is nothing.
     fn fill(&mut self) -> io::Result<bool> {
+        let is_busy = self.end == self.inbox.len() && self.end < INBOX_BYTES_BUSY;
         if self.start > 0 {
             self.inbox.copy_within(self.start..self.end, 0);
             (self.start, self.end) = (0, self.end - self.start);
         }
-        if self.end == self.inbox.len() {
+        if is_busy || self.end == self.inbox.len() {
             // Twice as large as what has really come, whatever the length field announces.
             self.inbox.resize(self.inbox.len() * 2, 0);
         }

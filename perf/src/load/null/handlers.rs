@@ -1,4 +1,4 @@
-//! Requests → answers: what a client of one topic needs, and nothing else.
+//! Handles the requests that producers and consumers without a group need.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -67,7 +67,7 @@ pub(super) fn answer(
             let request = metadata::Request::decode(version, &mut reader)?;
             let asked = request.topics.as_deref().unwrap_or_default();
             for name in asked.iter().filter_map(|t| t.name) {
-                if request.allow_auto_topic_creation && state.topics.iter().all(|t| t.name != name) {
+                if request.allow_auto_topic_creation && state.named(name).is_none() {
                     state.create(name, AUTO_PARTITIONS);
                 }
             }
@@ -75,12 +75,7 @@ pub(super) fn answer(
         }
         ApiKey::CreateTopics => {
             let request = create_topics::Request::decode(version, &mut reader)?;
-            let create = |t: &create_topics::Topic<'_>| create_topics::TopicResult {
-                name: t.name.to_string().into(),
-                topic_id: state.create(t.name, t.num_partitions),
-                ..Default::default()
-            };
-            let topics = request.topics.iter().map(create).collect();
+            let topics = request.topics.iter().map(|topic| create(state, topic)).collect();
             reply.frame(version, &create_topics::Response { topics, ..Default::default() }, out);
         }
         ApiKey::DeleteTopics => {
@@ -108,7 +103,7 @@ pub(super) fn answer(
         }
         ApiKey::Produce => {
             let request = produce::Request::decode(version, &mut reader)?;
-            append(&request, version, state, |response| {
+            append(&request, state, |response| {
                 if request.acks != 0 {
                     reply.frame(version, response, out);
                 }
@@ -129,9 +124,18 @@ pub(super) fn answer(
     Ok(RequestOutcome::Now(VecDeque::new()))
 }
 
+fn create<'a>(state: &mut State, topic: &create_topics::Topic<'a>) -> create_topics::TopicResult<'a> {
+    let mut result = create_topics::TopicResult { name: topic.name.into(), ..Default::default() };
+    match state.named(topic.name) {
+        Some(_) => result.error_code = ErrorCode::TopicAlreadyExists,
+        None => result.topic_id = state.create(topic.name, topic.num_partitions),
+    }
+    result
+}
+
 /// The end of each partition, or its start where a time or the start is asked for.
 fn locate(state: &State, asked: &list_offsets::Topic<'_>) -> list_offsets::TopicResponse<'static> {
-    let topic = state.topics.iter().find(|t| t.name == asked.name);
+    let topic = state.named(asked.name);
     let partitions = asked.partitions.iter().map(|p| {
         let log = topic.and_then(|t| t.partitions.get(usize::try_from(p.partition_index).ok()?));
         list_offsets::PartitionResponse {
@@ -152,15 +156,17 @@ fn describe<'a>(state: &'a State, asked: &[metadata::RequestTopic<'_>]) -> metad
         port: i32::from(state.address.port()),
         rack: None,
     };
-    let wanted = |topic: &&Topic| asked.is_empty() || asked.iter().any(|a| a.name == Some(&topic.name));
-    let missing =
-        asked.iter().filter_map(|a| a.name).filter(|name| state.topics.iter().all(|t| t.name != *name));
+    let wanted: Vec<&Topic> = match asked {
+        [] => state.topics.iter().collect(),
+        _ => asked.iter().filter_map(|topic| state.named(topic.name?)).collect(),
+    };
+    let missing = asked.iter().filter_map(|a| a.name).filter(|name| state.named(name).is_none());
     let missing = missing.map(|name| metadata::Topic {
         error_code: ErrorCode::UnknownTopicOrPartition,
         name: Some(name.to_string().into()),
         ..Default::default()
     });
-    let topics = state.topics.iter().filter(wanted).map(|topic| metadata::Topic {
+    let topics = wanted.into_iter().map(|topic| metadata::Topic {
         name: Some(topic.name.as_str().into()),
         topic_id: topic.id,
         partitions: (0..topic.partitions.len() as i32)
@@ -180,34 +186,34 @@ fn describe<'a>(state: &'a State, asked: &[metadata::RequestTopic<'_>]) -> metad
     }
 }
 
-fn append(
-    request: &produce::Request<'_>,
-    version: i16,
-    state: &mut State,
-    reply: impl FnOnce(&produce::Response<'_>),
-) {
-    let Some(data) = request.topic_data.iter().next() else { return };
-    let is_asked = |t: &Topic| if version >= 13 { t.id == data.topic_id } else { t.name == data.name };
-    let Some(at) = state.topics.iter().position(is_asked) else { return };
-    let results: Vec<_> = data
-        .partition_data
-        .iter()
-        .map(|partition| {
+fn append(request: &produce::Request<'_>, state: &mut State, reply: impl FnOnce(&produce::Response<'_>)) {
+    let append_topic = |data: produce::TopicData<'_>| {
+        let topic = state.find(data.name, data.topic_id);
+        let results = data.partition_data.iter().map(|partition| {
             let batch = partition.records.as_bytes().unwrap_or_default();
-            let base_offset = state.append(at, partition.index, batch);
+            let (error_code, base_offset) = match topic.map(|at| state.append(at, partition.index, batch)) {
+                Some(Some(base_offset)) => (ErrorCode::None, base_offset),
+                Some(None) => (ErrorCode::CorruptMessage, -1),
+                None => (ErrorCode::UnknownTopicOrPartition, -1),
+            };
             produce::PartitionResponse {
                 index: partition.index,
-                base_offset: base_offset.unwrap_or(-1),
-                error_code: if base_offset.is_some() { ErrorCode::None } else { ErrorCode::CorruptMessage },
+                base_offset,
+                error_code,
                 ..Default::default()
             }
-        })
-        .collect();
-    let topics = [produce::TopicResponse {
-        name: state.topics[at].name.as_str().into(),
-        topic_id: state.topics[at].id,
-        partition_responses: List::of(&results),
-    }];
+        });
+        results.collect()
+    };
+    let results: Vec<Vec<_>> = request.topic_data.iter().map(append_topic).collect();
+    #[cfg(test)]
+    state.request_widths.push(results.iter().map(Vec::len).sum());
+    let topics = request.topic_data.iter().zip(&results).map(|(data, results)| produce::TopicResponse {
+        name: data.name.into(),
+        topic_id: data.topic_id,
+        partition_responses: List::of(results),
+    });
+    let topics: Vec<_> = topics.collect();
     reply(&produce::Response { responses: List::of(&topics), ..Default::default() });
 }
 
@@ -219,50 +225,60 @@ fn read(
     due: bool,
     reply: impl FnOnce(&fetch::Response<'_>),
 ) -> Option<VecDeque<Vec<Bytes>>> {
-    let asked = request.topics.iter().next();
-    let is_asked = |t: &&Topic| asked.as_ref().is_some_and(|a| a.topic == t.name || a.topic_id == t.id);
-    let Some(topic) = state.topics.iter().find(is_asked) else {
-        reply(&fetch::Response { error_code: ErrorCode::UnknownTopicOrPartition, ..Default::default() });
-        return Some(VecDeque::new());
-    };
-    let mut left = usize::try_from(request.max_bytes).unwrap_or(0);
+    let mut budget = usize::try_from(request.max_bytes).unwrap_or(0);
     let mut records = VecDeque::new();
-    let mut partitions = Vec::new();
-    let log_of = |index: i32| -> Option<&Log> { topic.partitions.get(usize::try_from(index).ok()?) };
-    let mut refused = false;
-    for asked in request.topics.iter().flat_map(|t| t.partitions) {
-        let Some(log) = log_of(asked.partition) else { continue };
-        // What is still to come is waited for; only what is gone is refused.
-        let out_of_range = asked.fetch_offset < log.start;
-        refused |= out_of_range;
-        let bytes_max = left.min(usize::try_from(asked.partition_max_bytes).unwrap_or(0));
-        let found: Vec<Bytes> = if out_of_range || left == 0 {
-            Vec::new()
-        } else {
-            log.read(asked.fetch_offset, bytes_max).cloned().collect()
+    let mut results: Vec<(&Topic, Vec<_>)> = Vec::new();
+    for wanted in request.topics.iter() {
+        let Some(topic) = state.find(wanted.topic, wanted.topic_id).map(|at| &state.topics[at]) else {
+            reply(&fetch::Response { error_code: ErrorCode::UnknownTopicOrPartition, ..Default::default() });
+            return Some(VecDeque::new());
         };
-        let bytes = found.iter().map(Bytes::len).sum();
-        left = left.saturating_sub(bytes);
-        partitions.push(fetch::PartitionData {
-            partition_index: asked.partition,
-            error_code: if out_of_range { ErrorCode::OffsetOutOfRange } else { ErrorCode::None },
-            high_watermark: log.end,
-            log_start_offset: log.start,
-            records: Records::Splice { bytes },
-            ..Default::default()
+        let partitions = wanted.partitions.iter().filter_map(|wanted| {
+            let log = topic.partitions.get(usize::try_from(wanted.partition).ok()?)?;
+            Some(read_partition(log, &wanted, &mut budget, &mut records))
         });
-        if bytes > 0 {
-            records.push_back(found);
-        }
+        results.push((topic, partitions.collect()));
     }
-    if records.is_empty() && !refused && !due {
+    let failed = results.iter().flat_map(|(_, partitions)| partitions).any(|p| p.error_code.is_err());
+    if records.is_empty() && !failed && !due {
         return None;
     }
-    let topics = [fetch::TopicResponse {
+    let topics = results.iter().map(|(topic, partitions)| fetch::TopicResponse {
         topic: topic.name.as_str().into(),
         topic_id: topic.id,
-        partitions: List::of(&partitions),
-    }];
+        partitions: List::of(partitions),
+    });
+    let topics: Vec<_> = topics.collect();
     reply(&fetch::Response { responses: List::of(&topics), ..Default::default() });
     Some(records)
+}
+
+/// Appends a partition's batches to `records` and subtracts their size from `budget`.
+fn read_partition<'a>(
+    log: &Log,
+    wanted: &fetch::Partition,
+    budget: &mut usize,
+    records: &mut VecDeque<Vec<Bytes>>,
+) -> fetch::PartitionData<'a> {
+    // A fetch beyond the end waits; only dropped offsets are out of range.
+    let out_of_range = wanted.fetch_offset < log.start;
+    let bytes_max = usize::try_from(wanted.partition_max_bytes).unwrap_or(0).min(*budget);
+    let found: Vec<Bytes> = if out_of_range || *budget == 0 {
+        Vec::new()
+    } else {
+        log.read(wanted.fetch_offset, bytes_max).cloned().collect()
+    };
+    let bytes = found.iter().map(Bytes::len).sum();
+    *budget = budget.saturating_sub(bytes);
+    if bytes > 0 {
+        records.push_back(found);
+    }
+    fetch::PartitionData {
+        partition_index: wanted.partition,
+        error_code: if out_of_range { ErrorCode::OffsetOutOfRange } else { ErrorCode::None },
+        high_watermark: log.end,
+        log_start_offset: log.start,
+        records: Records::Splice { bytes },
+        ..Default::default()
+    }
 }

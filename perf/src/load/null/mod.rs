@@ -1,9 +1,10 @@
 //! The null broker, which `ringlog bench null` uses to measure the load generator's own limit. It does as little as
-//! possible: it runs on one thread without disk I/O, checksums or locks, acknowledges a produce request as soon as it
+//! possible: it performs no disk I/O, verifies no checksums, acknowledges a produce request as soon as it
 //! is read, and serves fetches from memory without copying.
 //!
 //! | File | Purpose |
 //! |---|---|
+//! | `server` | Threads, which do socket I/O in parallel and share the logs under one lock |
 //! | `handlers` | Request handlers |
 //! | `state` | Topics and their in-memory logs |
 //! | `connection` | Socket buffers and delayed fetches |
@@ -15,29 +16,20 @@
 
 mod connection;
 mod handlers;
+mod server;
 mod state;
 
 use std::io;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::Ordering;
 
-use rustix::thread::{CpuSet, sched_setaffinity};
-use wire::Writer;
-
-use super::poll::{Poll, SocketEvent};
-use connection::Connection;
+use super::cpus::pin;
+use server::{Server, Shared};
 use state::State;
 
 /// The most record bytes that are kept, all partitions together.
 pub const KEEP_BYTES_MAX: u64 = 1 << 30;
-
-/// How long a broker that may sleep sleeps: the precision of a waiting fetch's deadline.
-const NAP: Duration = Duration::from_millis(2);
-
-/// Token of the listener; connections count from zero.
-const LISTENER: usize = usize::MAX;
 
 /// How it runs.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,6 +40,8 @@ pub struct Options {
     pub core: Option<usize>,
     /// Never sleep: for a CPU of its own.
     pub spin: bool,
+    /// Additional threads, to keep up with several generator threads. They are not pinned and sleep when idle.
+    pub extra_threads: usize,
 }
 
 /// A running null broker. It stops when it is dropped.
@@ -55,13 +49,6 @@ pub struct Options {
 pub struct NullBroker {
     address: SocketAddr,
     shared: Arc<Shared>,
-}
-
-/// What both threads see.
-#[derive(Debug, Default)]
-struct Shared {
-    stop: AtomicBool,
-    has_topics: AtomicBool,
 }
 
 impl NullBroker {
@@ -79,24 +66,19 @@ impl NullBroker {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
-        let shared = Arc::new(Shared::default());
-        let seen = Arc::clone(&shared);
-        let poll = Poll::new()?;
-        poll.add(&listener, LISTENER)?;
         let mut state = State::new(address, options.keep);
         prepare(&mut state);
-        let server = Server { listener, poll, connections: Vec::new(), state, out: Writer::new() };
-        std::thread::Builder::new().name("null-broker".into()).spawn(move || {
-            if let Some(core) = options.core {
-                let mut set = CpuSet::new();
-                set.set(core);
-                // A CPU that may not be used is no reason to fail.
-                let _ = sched_setaffinity(None, &set);
-            }
-            // Only the poll itself can fail; a client then sees its connection end.
-            drop(server.run(&seen, options.spin));
-        })?;
-        Ok(NullBroker { address, shared })
+        let broker = NullBroker { address, shared: Arc::new(Shared::new(state, 1 + options.extra_threads)?) };
+        let mut listener = Some(listener);
+        for index in 0..=options.extra_threads {
+            let server = Server::new(index, Arc::clone(&broker.shared), listener.take())?;
+            std::thread::Builder::new().name("null-broker".into()).spawn(move || {
+                pin(options.core.filter(|_| index == 0));
+                // A failure closes the thread's connections, which the clients report.
+                drop(server.run(options.spin && index == 0));
+            })?;
+        }
+        Ok(broker)
     }
 
     /// Where it listens.
@@ -108,79 +90,13 @@ impl NullBroker {
     /// Whether a client has made a topic.
     #[must_use]
     pub fn has_topics(&self) -> bool {
-        self.shared.has_topics.load(Ordering::Acquire)
+        self.shared.state().has_topics()
     }
 }
 
 impl Drop for NullBroker {
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::Release);
-        // Wakes it if it sleeps.
-        drop(TcpStream::connect(self.address));
-    }
-}
-
-/// The one thread's own.
-struct Server {
-    listener: TcpListener,
-    poll: Poll,
-    /// By token; `None` once it has ended.
-    connections: Vec<Option<Connection>>,
-    state: State,
-    out: Writer,
-}
-
-impl Server {
-    fn run(mut self, shared: &Shared, spin: bool) -> io::Result<()> {
-        let nap = if spin { Duration::ZERO } else { NAP };
-        let mut ready: Vec<SocketEvent> = Vec::new();
-        while !shared.stop.load(Ordering::Acquire) {
-            self.poll.within(nap, &mut ready)?;
-            let before = self.state.appended();
-            for event in &ready {
-                if event.token == LISTENER {
-                    self.accept()?;
-                } else {
-                    self.turn(event.token);
-                }
-            }
-            let grown = self.state.appended() != before;
-            let now = Instant::now();
-            for token in 0..self.connections.len() {
-                let waits = self.connections[token].as_ref().and_then(Connection::waits_until);
-                if waits.is_some_and(|until| grown || now >= until) {
-                    self.turn(token);
-                }
-            }
-            if self.state.has_topics() && !shared.has_topics.load(Ordering::Relaxed) {
-                shared.has_topics.store(true, Ordering::Release);
-            }
-        }
-        Ok(())
-    }
-
-    fn accept(&mut self) -> io::Result<()> {
-        loop {
-            let stream = match self.listener.accept() {
-                Ok((stream, _)) => stream,
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-                // The client has gone already, or files are short: the next may do better.
-                Err(_) => return Ok(()),
-            };
-            let token = self.connections.len();
-            self.poll.add(&stream, token)?;
-            self.connections.push(Some(Connection::new(stream)?));
-            self.turn(token);
-        }
-    }
-
-    /// Lets a connection go on; one that breaks ends, and its client says so.
-    fn turn(&mut self, token: usize) {
-        if let Some(connection) = &mut self.connections[token]
-            && connection.go_on(&mut self.state, &mut self.out).is_err()
-        {
-            self.connections[token] = None;
-        }
     }
 }
 

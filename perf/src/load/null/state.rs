@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use engine::base::{LeaderEpoch, Offset};
 use engine::record::BatchHeader;
+use rustc_hash::FxHashMap;
 use uuid::Uuid;
 
 use super::KEEP_BYTES_MAX;
@@ -17,11 +18,17 @@ const PARTITIONS_MAX: i32 = 100_000;
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) address: SocketAddr,
+    /// In ascending order of ID.
     pub(super) topics: Vec<Topic>,
+    ids: FxHashMap<String, Uuid>,
+    last_id: u128,
     pub(super) producers: i64,
     keep: bool,
     #[cfg(test)]
     pub(super) plant: Option<super::tests::InjectedFault>,
+    /// The number of partitions in each Produce request.
+    #[cfg(test)]
+    pub(super) request_widths: Vec<usize>,
     kept_bytes: u64,
     appended: u64,
 }
@@ -68,10 +75,14 @@ impl State {
         State {
             address,
             topics: Vec::new(),
+            ids: FxHashMap::default(),
+            last_id: 0,
             producers: 0,
             keep,
             #[cfg(test)]
             plant: None,
+            #[cfg(test)]
+            request_widths: Vec::new(),
             kept_bytes: 0,
             appended: 0,
         }
@@ -82,14 +93,27 @@ impl State {
         self.appended
     }
 
+    /// Whether a topic was ever created.
     pub(super) fn has_topics(&self) -> bool {
-        !self.topics.is_empty()
+        self.last_id > 0
+    }
+
+    /// The position of a topic, found by name or, if the name is empty, by ID.
+    pub(super) fn find(&self, name: &str, id: Uuid) -> Option<usize> {
+        let id = if name.is_empty() { id } else { *self.ids.get(name)? };
+        self.topics.binary_search_by_key(&id, |topic| topic.id).ok()
+    }
+
+    pub(super) fn named(&self, name: &str) -> Option<&Topic> {
+        self.find(name, Uuid::nil()).map(|at| &self.topics[at])
     }
 
     pub(super) fn create(&mut self, name: &str, partitions: i32) -> Uuid {
         let partitions = (0..partitions.clamp(1, PARTITIONS_MAX)).map(|_| Log::default()).collect();
         // Ids are never used again, or an old producer would write to a new topic.
-        let id = Uuid::from_u128(u128::from(self.appended) << 64 | (self.topics.len() as u128 + 1));
+        self.last_id += 1;
+        let id = Uuid::from_u128(self.last_id << 64);
+        self.ids.insert(name.to_owned(), id);
         self.topics.push(Topic { name: name.to_string(), id, partitions });
         id
     }
@@ -100,6 +124,7 @@ impl State {
         self.topics.retain(|topic| {
             let goes = is_named(topic);
             if goes {
+                self.ids.remove(&topic.name);
                 let batches = topic.partitions.iter().flat_map(|log| &log.batches);
                 *kept -= batches.map(|batch| batch.bytes.len() as u64).sum::<u64>();
             }

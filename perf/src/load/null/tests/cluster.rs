@@ -101,6 +101,28 @@ impl Brokers {
         metadata::Response { topics: topics.collect(), brokers: brokers.collect(), ..Default::default() }
     }
 
+    /// Checks leadership and the producer's sequence, and returns the batch's base offset.
+    fn append(&mut self, node: usize, partition: i32, batch: &[u8]) -> Result<i64, ErrorCode> {
+        if self.leaders(partition).1 != Some(node) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let header = BatchHeader::peek(batch).expect("a batch");
+        let (producer, sequence) = (header.producer_id(), header.base_sequence());
+        if let Some(offset) = self.known.get(&(partition, producer, sequence)) {
+            return Ok(*offset);
+        }
+        if producer >= 0 && sequence != self.next.get(&(partition, producer)).copied().unwrap_or(0) {
+            return Err(ErrorCode::OutOfOrderSequenceNumber);
+        }
+        self.taken += usize::from(self.killed.is_some());
+        let offset = self.state.append(0, partition, batch).expect("a partition");
+        if producer >= 0 {
+            self.known.insert((partition, producer, sequence), offset);
+            self.next.insert((partition, producer), sequence + header.record_count());
+        }
+        Ok(offset)
+    }
+
     /// One request to a broker; `None` while there is nothing to answer.
     fn ask(&mut self, node: usize, frame: &[u8], until: &mut Option<Instant>) -> Option<Vec<u8>> {
         let mut reader = Reader::new(frame);
@@ -126,50 +148,25 @@ impl Brokers {
             ApiKey::Produce => {
                 let request = produce::Request::decode(version, &mut reader).expect("a request");
                 let data = request.topic_data.iter().next().expect("a topic");
-                let number = |p: &produce::PartitionData<'_>| {
-                    let batch = BatchHeader::peek(p.records.as_bytes().expect("records")).expect("a batch");
-                    ((p.index, batch.producer_id(), batch.base_sequence()), batch.record_count())
-                };
-                // Only the first records of partitions come several at a time.
-                let ((index, producer, sequence), _) =
-                    number(&data.partition_data.iter().next().expect("a partition"));
-                let known = self.known.get(&(index, producer, sequence)).copied();
-                let next = self.next.get(&(index, producer)).copied().unwrap_or(0);
-                let error_code = match () {
-                    () if !data.partition_data.iter().all(|p| leads(p.index)) => {
-                        ErrorCode::NotLeaderOrFollower
-                    }
-                    () if producer >= 0 && known.is_none() && sequence != next => {
-                        ErrorCode::OutOfOrderSequenceNumber
-                    }
-                    () => ErrorCode::None,
-                };
-                if error_code.is_err() || known.is_some() {
-                    let of = |p: produce::PartitionData<'_>| produce::PartitionResponse {
-                        index: p.index,
-                        error_code,
-                        base_offset: known.unwrap_or(-1),
+                let results = data.partition_data.iter().map(|partition| {
+                    let appended =
+                        self.append(node, partition.index, partition.records.as_bytes().expect("records"));
+                    produce::PartitionResponse {
+                        index: partition.index,
+                        error_code: appended.err().unwrap_or(ErrorCode::None),
+                        base_offset: appended.unwrap_or(-1),
                         ..Default::default()
-                    };
-                    let results: Vec<_> = data.partition_data.iter().map(of).collect();
-                    let topics = [produce::TopicResponse {
-                        name: data.name.into(),
-                        topic_id: data.topic_id,
-                        partition_responses: List::of(&results),
-                    }];
-                    let response = produce::Response { responses: List::of(&topics), ..Default::default() };
-                    reply.frame(version, &response, &mut out);
-                    return Some(out.head().to_vec());
-                }
-                self.taken += usize::from(self.killed.is_some());
-                for partition in data.partition_data.iter() {
-                    let end = self.state.topics[0].partitions[partition.index as usize].end;
-                    let ((index, producer, sequence), records) = number(&partition);
-                    if producer >= 0 {
-                        self.known.insert((index, producer, sequence), end);
-                        self.next.insert((index, producer), sequence + records);
                     }
-                }
+                });
+                let results: Vec<_> = results.collect();
+                let topics = [produce::TopicResponse {
+                    name: data.name.into(),
+                    topic_id: data.topic_id,
+                    partition_responses: List::of(&results),
+                }];
+                let response = produce::Response { responses: List::of(&topics), ..Default::default() };
+                reply.frame(version, &response, &mut out);
+                return Some(out.head().to_vec());
             }
             ApiKey::Fetch => {
                 let request = fetch::Request::decode(version, &mut reader).expect("a request");
@@ -352,6 +349,11 @@ fn is_whole(outcome: &Outcome) {
 fn a_leader_that_dies_costs_a_pause_and_no_record() {
     is_whole(&failover(false, |_| {}).0);
     is_whole(&failover(false, |plan| plan.keys = 1_000).0);
+}
+
+#[test]
+fn requests_with_many_partitions_are_retried_per_partition() {
+    is_whole(&failover(false, |plan| (plan.keys, plan.request_bytes) = (1_000, Some(1 << 20))).0);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! End-to-end tests of the load generator against the null broker, with and without injected faults.
 
 mod cluster;
+mod slices;
+mod topics;
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -107,7 +109,15 @@ fn plan(broker: &NullBroker) -> Plan {
         answers_max: Duration::from_secs(600),
         read_back: true,
         seed: 1,
-        core: None,
+        topics: 1,
+        existing_topic: false,
+        size_weights: Vec::new(),
+        payload_pool: 1,
+        request_bytes: None,
+        membership: None,
+        threads: 1,
+        cpus: Vec::new(),
+        worker: None,
     }
 }
 

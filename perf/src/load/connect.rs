@@ -1,0 +1,87 @@
+//! Sets up thousands of producers and connections without waiting for each round trip in turn.
+
+use std::ops::Range;
+
+use super::LoadError;
+use super::access::ConnectionConfig;
+use super::client::{Client, ClientError};
+use super::coordinator;
+use super::plan::Plan;
+use super::producer::Producer;
+use super::run::RunContext;
+use super::setup::producer_identity;
+use super::socket::Socket;
+use super::transaction::Transactor;
+
+/// Concurrent connection attempts. Kafka's listen backlog is 50, and overflowing it costs a second per connection.
+const CONCURRENCY: usize = 16;
+
+/// Creates the producers with these global indexes. They have their producer IDs, but no connections to leaders.
+pub(super) fn producers(run: &RunContext, indexes: &[usize]) -> Result<Vec<Producer>, LoadError> {
+    let plan = &run.plan;
+    if plan.transaction.is_some() {
+        let ids: Vec<String> = indexes.iter().map(|index| run.transactional_id(*index)).collect();
+        let registered = in_parallel(ids.len(), |share| {
+            ids[share].iter().map(|id| coordinator::register(id, plan)).collect()
+        })?;
+        let producer = |(&index, (client, identity))| {
+            Ok(Producer::new(index, run, None, Transactor::new(index, run, client, identity)?))
+        };
+        return indexes.iter().zip(registered).map(producer).collect();
+    }
+    let needed = if plan.idempotence { indexes.len() } else { 0 };
+    let mut ids = in_parallel(needed, |share| producer_ids(plan, share.len()))?.into_iter();
+    Ok(indexes.iter().map(|index| Producer::new(*index, run, ids.next(), None)).collect())
+}
+
+fn producer_ids(plan: &Plan, count: usize) -> Result<Vec<(i64, i16)>, ClientError> {
+    let mut client = Client::connect_any(&plan.brokers, &plan.access)?;
+    let ids: Result<_, _> = (0..count).map(|_| producer_identity(&mut client)).collect();
+    ids.map_err(|error| {
+        let code = match error {
+            ClientError::Refused { code, .. } => code,
+            ClientError::NoCommonVersion { .. } => wire::ErrorCode::UnsupportedVersion,
+            _ => return error,
+        };
+        super::setup::refused(
+            "cannot get a producer id",
+            code,
+            Some("pass --idempotence false to run without one"),
+        )
+    })
+}
+
+/// Opens `count` connections to one broker.
+pub(super) fn sockets(
+    address: &str,
+    access: &ConnectionConfig,
+    count: usize,
+    frame_bytes_max: usize,
+) -> Result<Vec<Socket>, ClientError> {
+    if count <= CONCURRENCY {
+        return (0..count).map(|_| Socket::connect(address, access, frame_bytes_max)).collect();
+    }
+    // Waiting for the ApiVersions response keeps the broker's listen backlog from overflowing.
+    let open = |_| Client::connect(address, access).map(Client::into_parts);
+    let streams = in_parallel(count, |share| share.map(open).collect())?;
+    let failed = |source| ClientError::Connect { address: address.to_owned(), source };
+    streams.into_iter().map(|parts| Socket::of(parts, frame_bytes_max).map_err(failed)).collect()
+}
+
+/// Splits `0..count` among threads and concatenates their results in order.
+fn in_parallel<T: Send>(
+    count: usize,
+    work: impl Fn(Range<usize>) -> Result<Vec<T>, ClientError> + Sync,
+) -> Result<Vec<T>, ClientError> {
+    let threads = count.div_ceil(CONCURRENCY).min(CONCURRENCY);
+    let work = &work;
+    std::thread::scope(|scope| {
+        let spawn = |n| scope.spawn(move || work(n * count / threads..(n + 1) * count / threads));
+        let handles: Vec<_> = (0..threads).map(spawn).collect();
+        let mut results = Vec::with_capacity(count);
+        for handle in handles {
+            results.extend(handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+        }
+        Ok(results)
+    })
+}

@@ -1,0 +1,140 @@
+//! The topics of a run, and the flat partition index that the generator uses for all of them.
+//!
+//! All topics have the same partition count. Partition `p` of topic `t` has the flat index `t * count + p`.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+/// Maps between flat partition indexes and the topic names and IDs on the wire. Clones share the tables.
+#[derive(Clone, Debug)]
+pub struct Topics {
+    names: Arc<[String]>,
+    ids: Arc<[Uuid]>,
+    by_name: Arc<HashMap<String, usize>>,
+    by_id: Arc<HashMap<Uuid, usize>>,
+    partitions_per_topic: usize,
+}
+
+impl Topics {
+    /// Builds the table from names and IDs. Brokers without topic IDs report the nil ID.
+    #[must_use]
+    pub fn new(topics: Vec<(String, Uuid)>, partitions_per_topic: usize) -> Topics {
+        let (names, ids): (Vec<String>, Vec<Uuid>) = topics.into_iter().unzip();
+        Topics {
+            by_name: Arc::new(names.iter().cloned().zip(0..).collect()),
+            by_id: Arc::new(ids.iter().copied().zip(0..).filter(|(id, _)| !id.is_nil()).collect()),
+            names: names.into(),
+            ids: ids.into(),
+            partitions_per_topic,
+        }
+    }
+
+    /// The number of topics.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.names.len()
+    }
+
+    /// The partition count of each topic.
+    #[must_use]
+    pub fn partitions_per_topic(&self) -> usize {
+        self.partitions_per_topic
+    }
+
+    /// The number of partitions in all topics together.
+    #[must_use]
+    pub fn partitions(&self) -> usize {
+        self.count() * self.partitions_per_topic
+    }
+
+    /// All names, in index order.
+    #[must_use]
+    pub fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    /// The name of a topic.
+    #[must_use]
+    pub fn name(&self, topic: usize) -> &str {
+        &self.names[topic]
+    }
+
+    /// The ID of a topic.
+    #[must_use]
+    pub fn id(&self, topic: usize) -> Uuid {
+        self.ids[topic]
+    }
+
+    /// The topic and the partition within it for a flat index.
+    #[must_use]
+    pub fn locate(&self, flat: usize) -> (usize, i32) {
+        (flat / self.partitions_per_topic, (flat % self.partitions_per_topic) as i32)
+    }
+
+    /// Finds a topic in a response, which has either its name or its ID, depending on the API version.
+    #[must_use]
+    pub fn find(&self, name: &str, id: Uuid) -> Option<usize> {
+        if name.is_empty() { self.by_id.get(&id) } else { self.by_name.get(name) }.copied()
+    }
+
+    /// The flat index of a topic's partition, or `None` if the partition is out of range.
+    #[must_use]
+    pub fn flat(&self, topic: usize, partition: i32) -> Option<usize> {
+        let partition = usize::try_from(partition).ok().filter(|p| *p < self.partitions_per_topic)?;
+        Some(topic * self.partitions_per_topic + partition)
+    }
+
+    /// Groups items by topic for a request, in ascending topic order. Items of one topic keep their order.
+    pub fn group<X, P>(
+        &self,
+        items: impl IntoIterator<Item = (usize, X)>,
+        mut entry: impl FnMut(i32, X) -> P,
+    ) -> Vec<(usize, Vec<P>)> {
+        let mut groups: Vec<(usize, Vec<P>)> = Vec::new();
+        for (flat, item) in items {
+            let (topic, partition) = self.locate(flat);
+            match groups.binary_search_by_key(&topic, |(topic, _)| *topic) {
+                Ok(at) => groups[at].1.push(entry(partition, item)),
+                Err(at) => groups.insert(at, (topic, vec![entry(partition, item)])),
+            }
+        }
+        groups
+    }
+}
+
+/// The run's topics and their leaders at one point in time.
+#[derive(Clone, Debug)]
+pub struct TopicsView {
+    /// Names, IDs and partition count.
+    pub topics: Topics,
+    /// The leader's node ID for each flat partition, or -1.
+    pub leaders: Vec<i32>,
+    /// `host:port` by node ID.
+    pub nodes: HashMap<i32, String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn topics() -> Topics {
+        Topics::new((0..3).map(|n| format!("t-{n}")).zip((0..).map(Uuid::from_u128)).collect(), 4)
+    }
+
+    #[test]
+    fn responses_map_to_flat_partitions_by_name_or_id() {
+        let topics = topics();
+        assert_eq!(topics.find("t-2", Uuid::nil()), Some(2));
+        assert_eq!(topics.find("", Uuid::from_u128(1)), Some(1));
+        assert_eq!(topics.find("", Uuid::nil()), None);
+        assert_eq!([3, 4, -1].map(|partition| topics.flat(2, partition)), [Some(11), None, None]);
+    }
+
+    #[test]
+    fn a_request_lists_each_topic_once() {
+        let groups = topics().group([9, 1, 8].map(|flat| (flat, ())), |partition, ()| partition);
+        assert_eq!(groups, [(0, vec![1]), (2, vec![1, 0])]);
+    }
+}
