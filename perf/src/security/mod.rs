@@ -7,6 +7,7 @@
 //! | `secrets` | Resolves `${env:…}` and `${file:…}`; hides secrets from the process list and reports |
 //! | `tls` | Loads trusted CAs and the client certificate |
 //! | `sasl` | Selects the mechanism and credentials |
+//! | `portable` | Transfers settings and their files to benchmark workers |
 //! | `certificate` | A temporary certificate for brokers that a benchmark starts |
 //!
 //! Invariants:
@@ -15,6 +16,7 @@
 
 pub(crate) mod certificate;
 mod names;
+pub(crate) mod portable;
 mod sasl;
 pub mod secrets;
 mod settings;

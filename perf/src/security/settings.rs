@@ -45,6 +45,11 @@ impl Settings {
         Ok(Settings(given))
     }
 
+    /// Each setting with its name and resolved value.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Key, &str, &str)> {
+        self.0.iter().map(|(key, (name, value))| (*key, name.as_str(), value.as_str()))
+    }
+
     /// Its value, be it empty.
     pub(super) fn given(&self, key: Key) -> Option<&str> {
         self.0.get(&key).map(|(_, value)| value.as_str())

@@ -72,7 +72,7 @@ fn identity(settings: &Settings) -> anyhow::Result<Option<Identity>> {
     Ok(found.context("cannot load the client's key and certificate")?.into_iter().next())
 }
 
-fn read(path: &str) -> anyhow::Result<Vec<u8>> {
+pub(super) fn read(path: &str) -> anyhow::Result<Vec<u8>> {
     // The error below would quote a private key.
     ensure!(
         !path.contains("-----BEGIN"),

@@ -30,13 +30,14 @@ class Broker:
         cpus = sorted(os.sched_getaffinity(0))
         self.node, self.binary, self.data, self.settings = node, binary, data, FOUNDING
         self.cpu = cpus[(node - 1) % len(cpus)]
+        self.listeners = f"{address(node)}:{CLIENT_PORT}"
         self.log = os.path.join(logs, f"broker-{node}.log")
         self.process, self.silent_at = None, 0
 
     def start(self):
         """Does not wait until it is ready."""
         command = [self.binary, "--log-format", "json", "serve", "--data", self.data, "--cores", str(self.cpu)]
-        command += ["--listen", f"{address(self.node)}:{CLIENT_PORT}"]
+        command += ["--listen", self.listeners]
         own = (f"node.id={self.node}", f"interbroker.listen={address(self.node)}:{BROKER_PORT}")
         for setting in (*own, *self.settings):
             command += ["--set", setting]

@@ -1,0 +1,104 @@
+//! JSON messages over a pair of pipes, one per line, with heartbeats in both directions.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::load::clock::now_ns;
+
+/// An idle sender writes an empty line this often.
+const HEARTBEAT: Duration = Duration::from_millis(500);
+
+/// The longest message. A result grows with the number of producer and partition pairs.
+const MESSAGE_BYTES_MAX: u64 = 2 << 30;
+
+/// Writes messages on a new thread, so that a stalled connection does not block the caller. The queue is bounded in
+/// time: both ends give up on a silent connection.
+pub(super) fn spawn_writer<T: Serialize + Send + 'static>(
+    mut output: impl Write + Send + 'static,
+) -> io::Result<Sender<T>> {
+    let (sender, queue) = channel();
+    let write = move || loop {
+        let mut line = match queue.recv_timeout(HEARTBEAT) {
+            Ok(message) => serde_json::to_vec(&message)?,
+            Err(RecvTimeoutError::Timeout) => Vec::new(),
+            Err(RecvTimeoutError::Disconnected) => return io::Result::Ok(()),
+        };
+        line.push(b'\n');
+        output.write_all(&line)?;
+        output.flush()?;
+    };
+    thread::Builder::new().name("ssh-write".to_owned()).spawn(write)?;
+    Ok(sender)
+}
+
+/// When the peer last sent anything. Bytes count rather than messages, because a large message can take a long time.
+#[derive(Clone, Debug)]
+pub(super) struct Liveness(Arc<AtomicU64>);
+
+impl Liveness {
+    pub(super) fn new() -> Liveness {
+        Liveness(Arc::new(AtomicU64::new(now_ns())))
+    }
+
+    pub(super) fn silence(&self) -> Duration {
+        Duration::from_nanos(now_ns().saturating_sub(self.0.load(Ordering::Relaxed)))
+    }
+}
+
+struct TrackedInput<R>(R, Liveness);
+
+impl<R: Read> Read for TrackedInput<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let bytes = self.0.read(buffer)?;
+        self.1.0.store(now_ns(), Ordering::Relaxed);
+        Ok(bytes)
+    }
+}
+
+/// The receiving end of a connection.
+pub(super) struct MessageReader<R>(BufReader<TrackedInput<R>>);
+
+impl<R: Read> MessageReader<R> {
+    pub(super) fn new(input: R, liveness: &Liveness) -> MessageReader<R> {
+        MessageReader(BufReader::new(TrackedInput(input, liveness.clone())))
+    }
+
+    /// The next complete line, or `None` once the connection is closed.
+    pub(super) fn line(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let mut line = Vec::new();
+        if (&mut self.0).take(MESSAGE_BYTES_MAX).read_until(b'\n', &mut line)? as u64 == MESSAGE_BYTES_MAX {
+            return Err(io::Error::other(format!("a message exceeds {MESSAGE_BYTES_MAX} bytes")));
+        }
+        Ok((line.pop() == Some(b'\n')).then_some(line))
+    }
+
+    /// The next message, or `None` once the connection is closed.
+    pub(super) fn message<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
+        while let Some(line) = self.line()? {
+            if !line.is_empty() {
+                return Ok(Some(serde_json::from_slice(&line)?));
+            }
+        }
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn heartbeats_are_skipped_and_a_truncated_message_is_not_delivered() {
+        let mut reader = MessageReader::new(&b"\n\n12\n\nx\n34"[..], &Liveness::new());
+        assert_eq!(reader.message().unwrap(), Some(12));
+        assert!(reader.message::<u32>().is_err());
+        assert_eq!(reader.message::<u32>().unwrap(), None);
+    }
+}
