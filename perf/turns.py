@@ -10,6 +10,7 @@ import rig
 def start_load(options, place, brokers, *arguments, seconds=None, read_back=False):
     command = [options.binary, "bench", "--json", "--out", f"{place}/out-{time.monotonic_ns()}", "--brokers", brokers]
     command += ["--duration", f"{seconds or options.seconds}s", "--warmup", f"{options.warmup_ms}ms", *arguments]
+    command += [] if "--idempotence" in arguments else ["--idempotence=false"]
     command += [] if read_back else ["--no-read-back"]
     return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 

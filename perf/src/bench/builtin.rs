@@ -52,6 +52,7 @@ const FILES: &[(&str, &str)] = files! {
     "workloads/step.toml"
     "workloads/tail-20k.toml"
     "workloads/transactions.toml"
+    "workloads/typical.toml"
 };
 
 /// The workloads: name and text.

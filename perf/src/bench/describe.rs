@@ -1,16 +1,18 @@
-//! A bench in words: what is about to happen, every setting, and the command that repeats it.
+//! The header of a run, its settings and the command that repeats it.
+
+use std::path::Path;
 
 use super::BenchArgs;
 use super::quantity::{DurationArg, Fraction};
 use super::resolve::{ResolvedLoad, load_settings};
 use crate::load::cpus::usable_cpus;
-use crate::load::plan::Pace;
+use crate::load::plan::{Pace, Plan};
 use crate::report;
 use crate::report::data::{BrokerFacts, MachineFingerprint, Origin, Setting};
 use crate::report::terminal;
 use crate::security::secrets::redacted;
 
-/// What is about to happen, on standard error.
+/// Prints the machine, broker and load to standard error.
 pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broker: &BrokerFacts) {
     let plan = &settled.plan;
     eprintln!("ringlog {}  bench \"{}\"", env!("CARGO_PKG_VERSION"), settled.name);
@@ -18,25 +20,51 @@ pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broke
     let cores = broker.cores.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
     let pinned = if cores.is_empty() { String::new() } else { format!(" on core {cores}") };
     let place = broker.pid.map(|pid| format!(" · pid {pid}")).unwrap_or_default();
-    let generator = settled.plan.core.map(|core| format!(" · generator on core {core}")).unwrap_or_default();
-    terminal::note(&format!("broker  {} at {}{place}{pinned}{generator}", broker.name, broker.address));
+    let generator = generator_label(plan);
+    let name =
+        if broker.name == BrokerFacts::UNKNOWN { String::new() } else { format!("{} at ", broker.name) };
+    terminal::note(&format!("broker  {name}{}{place}{pinned}{generator}", broker.address));
     let way = if plan.rtt.is_zero() { String::new() } else { format!(" · rtt +{}", DurationArg(plan.rtt)) };
     terminal::note(&format!(
-        "load    {} · {} · {} partitions · {} producers · {} consumers · acks={}{way}{} · warm-up {}",
+        "load    {} · {} · {} · {} producers · {} · acks={}{way}{} · warm-up {}",
         pace_label(settled),
-        report::units::bytes(plan.sizes.mean() as u64),
-        plan.partitions,
+        report::units::bytes(plan.value_bytes_mean() as u64),
+        load_settings(plan).layout(),
         plan.producers,
-        plan.consumers,
+        consumers_label(plan),
         super::quantity::AcksArg(plan.acks),
         load_settings(plan).extras(),
         DurationArg(plan.warm_up),
     ));
-    if usable_cpus().len() < 2 {
+    if broker.pid.is_some() && usable_cpus().len() < 2 {
         eprintln!(
             "note    the broker and the load generator share one CPU; treat the results as a smoke test"
         );
     }
+}
+
+fn cpu_list(plan: &Plan) -> String {
+    plan.cpus.iter().map(usize::to_string).collect::<Vec<_>>().join(",")
+}
+
+fn generator_label(plan: &Plan) -> String {
+    match (plan.threads, plan.cpus.is_empty()) {
+        (1, true) => String::new(),
+        (1, false) => format!(" · generator on core {}", cpu_list(plan)),
+        (threads, true) => format!(" · {threads} generator threads"),
+        (threads, false) => format!(" · {threads} generator threads on cores {}", cpu_list(plan)),
+    }
+}
+
+fn consumers_label(plan: &Plan) -> String {
+    let Some(membership) = plan.membership else { return format!("{} consumers", plan.consumers) };
+    let groups = report::units::counted(plan.groups as u64, "group");
+    let scope = if membership.per_topic { " per topic" } else { "" };
+    format!(
+        "{} consumers in {groups}{scope} ({} protocol)",
+        plan.consumers * plan.groups,
+        membership.protocol
+    )
 }
 
 fn pace_label(settled: &ResolvedLoad) -> String {
@@ -52,14 +80,17 @@ fn pace_label(settled: &ResolvedLoad) -> String {
     }
 }
 
-/// All settings in effect, those of our broker included.
+/// All settings in effect, including the local broker's.
 pub(super) fn settings(settled: &ResolvedLoad, args: &BenchArgs) -> Vec<Setting> {
     let mut all = settled.settings.clone();
     let derived =
         |name: &str, value: String| Setting { name: name.to_string(), value, origin: Origin::Derived };
     all.push(derived("load.brokers", settled.plan.brokers.join(",")));
-    if let Some(core) = settled.plan.core {
-        all.push(derived("load.core", core.to_string()));
+    if settled.plan.existing_topic {
+        all.push(derived("load.partitions", settled.plan.partitions.to_string()));
+    }
+    if !settled.plan.cpus.is_empty() {
+        all.push(derived("load.core", cpu_list(&settled.plan)));
     }
     for set in args.set.iter().map(|set| redacted(set)) {
         let (name, value) = set.split_once('=').unwrap_or((&set, ""));
@@ -68,53 +99,77 @@ pub(super) fn settings(settled: &ResolvedLoad, args: &BenchArgs) -> Vec<Setting>
     all
 }
 
-/// The command that repeats the run, every knob spelled out.
+/// The command that repeats the run, with every load option spelled out and without secrets.
 pub(super) fn command_line(settled: &ResolvedLoad, args: &BenchArgs) -> String {
-    let mut line = "ringlog bench".to_string();
+    let mut words = load_args(settled);
+    if settled.plan.existing_topic {
+        push_option(&mut words, "topic", &settled.plan.topic);
+    }
+    words.extend(local_args(args));
+    words.extend(target_args(args));
+    let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
+    format!("ringlog bench {}", words.join(" "))
+}
+
+/// Every load option except `--topic`, as unquoted arguments.
+pub(super) fn load_args(settled: &ResolvedLoad) -> Vec<String> {
+    let mut words = Vec::new();
     for setting in &settled.settings {
         let name = setting.name.trim_start_matches("load.");
-        // A new run has a topic and a plan of its own.
         if name != "topic" && setting.origin != Origin::Derived {
-            line.push_str(&format!(" --{name} {}", quoted(&setting.value)));
+            push_option(&mut words, name, &setting.value);
         }
     }
-    if args.null {
-        line.push_str(" --null");
+    words
+}
+
+/// The arguments for the local broker and the load generator.
+fn local_args(args: &BenchArgs) -> Vec<String> {
+    let mut words = Vec::new();
+    let switches =
+        [("--null", args.null), ("--share-of-limit", args.share_of_limit), ("--unpinned", args.unpinned)];
+    words.extend(switches.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_string()));
+    if let Some(file) = &args.floors {
+        words.push("--floors".to_string());
+        words.extend(file.as_deref().map(path_text));
     }
-    if let Some(floors) = &args.floors {
-        line.push_str(" --floors");
-        if let Some(file) = floors {
-            line.push_str(&format!(" {}", quoted(&file.to_string_lossy())));
-        }
+    push_each(&mut words, "broker-cores", &args.broker_cores);
+    push_each(&mut words, "broker-binary", args.broker_binary.as_deref().map(path_text));
+    push_each(&mut words, "load-core", args.load_core);
+    push_each(&mut words, "set", args.set.iter().map(|set| redacted(set)));
+    words
+}
+
+/// The arguments that select the brokers and client hosts, and authenticate to them.
+fn target_args(args: &BenchArgs) -> Vec<String> {
+    let mut words = Vec::new();
+    push_each(&mut words, "brokers", &args.brokers);
+    push_each(&mut words, "broker-name", &args.broker_name);
+    words.extend(args.broker_flushes.then(|| "--broker-flushes".to_string()));
+    words.extend(args.remote.flags());
+    words.extend(args.distributed.flags());
+    push_each(&mut words, "command-config", args.security.command_config.as_deref().map(path_text));
+    push_each(&mut words, "command-property", args.security.properties.iter().map(|text| redacted(text)));
+    words
+}
+
+fn path_text(path: &Path) -> String {
+    path.display().to_string()
+}
+
+fn push_each(words: &mut Vec<String>, name: &str, values: impl IntoIterator<Item = impl ToString>) {
+    for value in values {
+        push_option(words, name, &value.to_string());
     }
-    if args.share_of_limit {
-        line.push_str(" --share-of-limit");
+}
+
+fn push_option(words: &mut Vec<String>, name: &str, value: &str) {
+    if value.starts_with('-') && value != "-1" {
+        // As a separate argument, the value would be parsed as a flag.
+        words.push(format!("--{name}={value}"));
+    } else {
+        words.extend([format!("--{name}"), value.to_string()]);
     }
-    if args.unpinned {
-        line.push_str(" --unpinned");
-    }
-    if let Some(cores) = &args.broker_cores {
-        line.push_str(&format!(" --broker-cores {cores}"));
-    }
-    if let Some(exe) = &args.broker_binary {
-        line.push_str(&format!(" --broker-binary {}", quoted(&exe.to_string_lossy())));
-    }
-    if let Some(core) = args.load_core {
-        line.push_str(&format!(" --load-core {core}"));
-    }
-    for broker in &args.brokers {
-        line.push_str(&format!(" --brokers {broker}"));
-    }
-    for set in &args.set {
-        line.push_str(&format!(" --set {}", quoted(&redacted(set))));
-    }
-    if let Some(file) = &args.security.command_config {
-        line.push_str(&format!(" --command-config {}", quoted(&file.to_string_lossy())));
-    }
-    for property in &args.security.properties {
-        line.push_str(&format!(" --command-property {}", quoted(&redacted(property))));
-    }
-    line
 }
 
 /// The command line of this process, without its secrets.
@@ -122,12 +177,65 @@ pub(super) fn as_typed() -> String {
     std::env::args_os().map(|word| quoted(&redacted(&word.to_string_lossy()))).collect::<Vec<_>>().join(" ")
 }
 
-/// A value as a shell takes it.
-pub(super) fn quoted(value: &str) -> String {
+/// Quotes a value for a POSIX shell.
+pub(crate) fn quoted(value: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_.,:/=%+".contains(c);
     if !value.is_empty() && value.chars().all(plain) {
         value.to_string()
     } else {
         format!("'{}'", value.replace('\'', "'\\''"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bench::{Bench, builtin, resolve, workload};
+
+    fn resolved<'a>(words: impl Iterator<Item = &'a str>) -> (ResolvedLoad, BenchArgs) {
+        let args = Bench::parse(std::iter::once("bench").chain(words)).expect("valid arguments").args;
+        let file = workload::of(&args).expect("a valid workload");
+        (resolve::settle(&args.knobs, &file, "generated".to_string()), args)
+    }
+
+    #[test]
+    fn the_load_arguments_reproduce_the_plan_of_every_workload() {
+        let custom = "--threads 2 --topics 2 --group-protocol consumer --group-per-topic --commit-interval 0s \
+                      --linger 250us --record-size 100:0.9,1k..4k:0.1 -b b:1";
+        for line in
+            builtin::workloads().map(|(name, _)| format!("--workload {name}")).chain([custom.to_string()])
+        {
+            let (first, _) = resolved(line.split(' '));
+            assert_eq!(first.plan.check(), Ok(()), "{line}");
+            let (second, _) = resolved(load_args(&first).iter().map(String::as_str));
+            assert_eq!(format!("{:?}", second.plan), format!("{:?}", first.plan), "{line}");
+        }
+    }
+
+    #[test]
+    fn remote_brokers_get_idempotent_producers_unless_an_option_conflicts() {
+        for (option, expected) in
+            [("--seed 1", true), ("--acks 1", false), ("--depth 6", false), ("--idempotence false", false)]
+        {
+            let (load, _) = resolved(format!("-b b:1 {option}").split(' '));
+            assert_eq!(load.plan.idempotence, expected, "{option}");
+        }
+    }
+
+    #[test]
+    fn the_repeat_command_keeps_the_target_without_secrets() {
+        let kept = [
+            "--brokers b:1",
+            "--hosts c1,c2",
+            "--broker-admin none",
+            "--existing-topic true",
+            "--topic orders",
+        ];
+        let (load, args) =
+            resolved(format!("{} --workload typical -X sasl.password=s3cret", kept.join(" ")).split(' '));
+        let line = command_line(&load, &args);
+        assert!(kept.iter().all(|flag| line.contains(flag)), "{line}");
+        assert!(line.contains("sasl.password") && !line.contains("s3cret"), "{line}");
+        assert!(!line.contains("--partitions"), "{line}");
     }
 }

@@ -1,15 +1,17 @@
-//! The knobs of a load: each is a flag, a key of a workload file and a line of the report, under one
-//! name, defined once.
+//! Load options. Each has one name as a flag, a workload file key and a setting in the report.
 
+use std::fmt;
 use std::num::ParseFloatError;
 
 use serde::Deserialize;
 
 use super::quantity::{
-    AcksArg, Bytes, CodecArg, DurationArg, Fraction, RatePlan, SettingArg, SizeRange, pairs,
+    AcksArg, Bytes, CodecArg, DurationArg, Fraction, RatePlan, RecordSizes, SettingArg, ThreadsArg, pairs,
 };
 use super::slo::{self, Slo};
-use crate::load::plan::{Arrivals, KeySpread, Mode, StartAt, TopicDurability, TransactionSize};
+use crate::load::plan::{
+    Arrivals, GroupProtocol, KeySpread, Mode, StartAt, TopicDurability, TransactionSize,
+};
 
 /// Options that define the load. `super::resolve` supplies the defaults.
 #[derive(clap::Args, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -67,16 +69,27 @@ pub struct LoadOptions {
     /// Requests in flight per connection; selects a closed loop if no rate is given [default: 5]
     #[arg(long, value_name = "N")]
     pub depth: Option<usize>,
-    /// Size of each record value, or a range such as 100..2000; at least 24 bytes [default: 1KiB]
+    /// Size of each record value, a range such as 100..2000, or sizes with weights such as 100:90,1KiB..4KiB:10; at
+    /// least 24 bytes [default: 1KiB]
     #[arg(long, value_name = "SIZE")]
-    pub record_size: Option<SizeRange>,
+    pub record_size: Option<RecordSizes>,
     /// Send a batch when it reaches this size, like batch.size [default: 16KiB]
     #[arg(long, value_name = "SIZE")]
     pub batch_size: Option<Bytes>,
     /// Send a batch this long after its first record was scheduled, like linger.ms [default: 0s]
     #[arg(long, value_name = "TIME")]
     pub linger: Option<DurationArg>,
-    /// Number of partitions [default: 6]
+    /// Send the batches of many partitions in one request of up to this size, like max.request.size in Java's producer
+    /// [default: one batch per request]
+    #[arg(long, value_name = "SIZE")]
+    pub request_size: Option<Bytes>,
+    /// Number of load generator threads on each host; auto uses the free CPUs [default: 1]
+    #[arg(long, value_name = "N|auto")]
+    pub threads: Option<ThreadsArg>,
+    /// Number of topics; the producers are divided among them [default: 1]
+    #[arg(long, value_name = "N")]
+    pub topics: Option<usize>,
+    /// Number of partitions per topic [default: 6]
     #[arg(long, value_name = "N")]
     pub partitions: Option<usize>,
     /// Number of producers, each with its own connection [default: 4]
@@ -88,6 +101,15 @@ pub struct LoadOptions {
     /// Number of consumer groups; each group reads every record [default: 1]
     #[arg(long, value_name = "N")]
     pub groups: Option<usize>,
+    /// Make consumers join their groups with this protocol and commit offsets [default: none]
+    #[arg(long, value_enum, ignore_case = true, value_name = "PROTOCOL")]
+    pub group_protocol: Option<GroupProtocolArg>,
+    /// Time between offset commits with --group-protocol; 0s commits after every fetch [default: 5s]
+    #[arg(long, value_name = "TIME")]
+    pub commit_interval: Option<DurationArg>,
+    /// With --group-protocol: give each topic its own groups and divide --consumers among the topics
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub group_per_topic: Option<bool>,
     /// Where consumers start when --preload is used [default: end]
     #[arg(long, value_enum)]
     pub start_at: Option<StartAt>,
@@ -106,6 +128,9 @@ pub struct LoadOptions {
     /// Fraction of each value that is random; the rest is a repeated letter [default: 100%, or 50% with compression]
     #[arg(long, value_name = "SHARE", conflicts_with = "payload_file")]
     pub random_share: Option<Fraction>,
+    /// Number of distinct random values in a batch; raise it for realistic compression ratios [default: 1]
+    #[arg(long, value_name = "N")]
+    pub payload_pool: Option<usize>,
     /// Fill record values with the contents of this file, repeated as needed
     #[arg(long, value_name = "FILE")]
     pub payload_file: Option<String>,
@@ -115,7 +140,8 @@ pub struct LoadOptions {
     /// Compression codec: none, gzip, snappy, lz4 or zstd [default: none]
     #[arg(long, value_name = "CODEC")]
     pub compression: Option<CodecArg>,
-    /// Use idempotent producers [default: true with --nodes or --transactional, if --acks and --depth allow it]
+    /// Use idempotent producers [default: true with --brokers, --nodes or --transactional, if --acks and --depth allow
+    /// it]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub idempotence: Option<bool>,
     /// Produce in transactions and consume with read_committed. Commit after a record count (1000) or a time (10ms);
@@ -152,7 +178,7 @@ pub struct LoadOptions {
     /// otherwise 0]
     #[arg(long, value_name = "SIZE")]
     pub preload: Option<Bytes>,
-    /// Stop early after writing this many bytes of keys and values [default: derived from the other options]
+    /// Stop early after writing this many bytes of keys and values [default: no limit]
     #[arg(long, value_name = "SIZE", visible_alias = "disk-budget")]
     #[serde(alias = "disk-budget")]
     pub bytes: Option<Bytes>,
@@ -169,15 +195,57 @@ pub struct LoadOptions {
     #[arg(long, value_name = "METRIC<LIMIT")]
     #[serde(default, deserialize_with = "slo::table")]
     pub slo: Vec<Slo>,
-    /// Name of the topic that the run creates and deletes [default: generated]
+    /// Name of the topic that the run creates and deletes; several topics are NAME-0, NAME-1 and so on [default: generated]
     #[arg(long, value_name = "NAME")]
     pub topic: Option<String>,
+    /// Write test records to the existing --topic on --brokers, and leave the topic and the records in place
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub existing_topic: Option<bool>,
     /// Random seed for arrival times, sizes, keys and payloads [default: 1]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
+    /// Makes idempotence the default where `acks` and `depth` allow it.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub prefer_idempotence: bool,
+    /// The revision of the rules that translated an OpenMessaging Benchmark workload into these options.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub omb_revision: Option<u32>,
 }
 
-/// The names of the knobs that say when records are sent: one replaces whichever there was.
+/// The value of `--group-protocol`.
+#[derive(clap::ValueEnum, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[serde(rename_all = "kebab-case")]
+pub enum GroupProtocolArg {
+    /// Assign partitions statically and commit no offsets.
+    None,
+    /// The classic protocol, with client-side assignment.
+    Classic,
+    /// The KIP-848 protocol, with broker-side assignment.
+    Consumer,
+}
+
+impl GroupProtocolArg {
+    pub(super) fn protocol(self) -> Option<GroupProtocol> {
+        match self {
+            GroupProtocolArg::None => None,
+            GroupProtocolArg::Classic => Some(GroupProtocol::Classic),
+            GroupProtocolArg::Consumer => Some(GroupProtocol::Consumer),
+        }
+    }
+}
+
+impl fmt::Display for GroupProtocolArg {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.protocol() {
+            Some(protocol) => write!(f, "{protocol}"),
+            None => f.write_str("none"),
+        }
+    }
+}
+
+/// The options that set the send rate. Each one overrides the others.
 pub const PACES: [&str; 4] = ["rate", "mb-rate", "rate-of-max", "rate-plan"];
 
 impl LoadOptions {

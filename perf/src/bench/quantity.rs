@@ -7,7 +7,7 @@ use std::time::Duration;
 use engine::record::Codec;
 use serde::de::{Deserialize, Deserializer, Visitor};
 
-use crate::load::plan::{Acks, Stage, TransactionSize};
+use crate::load::plan::{Acks, Sizes, Stage, TransactionSize, WeightedSize};
 
 /// A stretch of time: `30s`, `500ms`, `2m`, `1h`; a bare number is seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,6 +24,19 @@ pub struct SizeRange {
     pub min: u64,
     /// Largest.
     pub max: u64,
+}
+
+/// One [`SizeRange`], or several with relative weights: `100:90,1KiB..4KiB:10`.
+#[derive(Clone, PartialEq, Debug)]
+pub struct RecordSizes(Vec<(SizeRange, f64)>);
+
+/// The number of load generator threads.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ThreadsArg {
+    /// One thread per free CPU.
+    Auto,
+    /// A fixed number.
+    Count(usize),
 }
 
 /// What producers wait for: `all`, `1` or `0`.
@@ -125,6 +138,92 @@ impl FromStr for SizeRange {
                 let Bytes(n) = text.parse()?;
                 Ok(SizeRange { min: n, max: n })
             }
+        }
+    }
+}
+
+impl RecordSizes {
+    /// The smallest and the largest size.
+    #[must_use]
+    pub fn bounds(&self) -> Sizes {
+        let (min, max) = self
+            .0
+            .iter()
+            .fold((u64::MAX, 0), |(min, max), (range, _)| (range.min.min(min), range.max.max(max)));
+        Sizes { min: min as usize, max: max as usize }
+    }
+
+    /// The weighted classes; empty for a single size or range.
+    #[must_use]
+    pub fn weights(&self) -> Vec<WeightedSize> {
+        let class = |&(range, weight): &(SizeRange, f64)| WeightedSize {
+            sizes: Sizes { min: range.min as usize, max: range.max as usize },
+            weight,
+        };
+        if self.0.len() == 1 { Vec::new() } else { self.0.iter().map(class).collect() }
+    }
+}
+
+impl From<SizeRange> for RecordSizes {
+    fn from(range: SizeRange) -> RecordSizes {
+        RecordSizes(vec![(range, 1.0)])
+    }
+}
+
+impl FromStr for RecordSizes {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<RecordSizes, String> {
+        if !text.contains([':', ',']) {
+            return text.parse::<SizeRange>().map(RecordSizes::from);
+        }
+        text.split(',').map(weighted_range).collect::<Result<_, _>>().map(RecordSizes)
+    }
+}
+
+fn weighted_range(text: &str) -> Result<(SizeRange, f64), String> {
+    /// Keeps the weighted sum of all sizes finite.
+    const WEIGHT_MAX: f64 = 1e18;
+    let (range, weight) = text
+        .split_once(':')
+        .ok_or_else(|| format!("{text:?} is not SIZE:WEIGHT; write a list such as 100:90,1KiB..4KiB:10"))?;
+    let range: SizeRange = range.parse()?;
+    if range.min > range.max {
+        return Err(format!("invalid range in {text:?}; write the smaller size first"));
+    }
+    match weight.trim().trim_end_matches('%').parse() {
+        Ok(weight) if weight > 0.0 && weight <= WEIGHT_MAX => Ok((range, weight)),
+        _ => Err(format!("the weight in {text:?} must be a number above 0 and at most {WEIGHT_MAX:e}")),
+    }
+}
+
+impl fmt::Display for RecordSizes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let [(range, _)] = &self.0[..] {
+            return range.fmt(f);
+        }
+        let classes: Vec<String> = self.0.iter().map(|(range, weight)| format!("{range}:{weight}")).collect();
+        f.write_str(&classes.join(","))
+    }
+}
+
+impl FromStr for ThreadsArg {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<ThreadsArg, String> {
+        match text.parse() {
+            Ok(count) if count > 0 => Ok(ThreadsArg::Count(count)),
+            _ if text.eq_ignore_ascii_case("auto") => Ok(ThreadsArg::Auto),
+            _ => Err(format!("{text:?} is neither a positive number nor auto")),
+        }
+    }
+}
+
+impl fmt::Display for ThreadsArg {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ThreadsArg::Auto => f.write_str("auto"),
+            ThreadsArg::Count(count) => write!(f, "{count}"),
         }
     }
 }
@@ -254,8 +353,12 @@ impl fmt::Display for CodecArg {
 
 impl fmt::Display for DurationArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ms = self.0.as_millis();
-        if ms.is_multiple_of(1_000) { write!(f, "{}s", ms / 1_000) } else { write!(f, "{:?}", self.0) }
+        // The text must parse again, and `Debug` uses other units for zero and below a millisecond.
+        match self.0.as_nanos() {
+            0 => f.write_str("0s"),
+            nanos @ 1..1_000_000 => write!(f, "{}us", nanos as f64 / 1e3),
+            _ => write!(f, "{:?}", self.0),
+        }
     }
 }
 
@@ -312,7 +415,17 @@ macro_rules! deserialize_as_text {
     };
 }
 
-deserialize_as_text!(DurationArg, Bytes, SizeRange, AcksArg, CodecArg, Fraction, RatePlan, TransactionSize);
+deserialize_as_text!(
+    DurationArg,
+    Bytes,
+    RecordSizes,
+    ThreadsArg,
+    AcksArg,
+    CodecArg,
+    Fraction,
+    RatePlan,
+    TransactionSize
+);
 
 /// In a workload file settings are a table, in order of their names.
 pub(super) fn pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<SettingArg>, D::Error> {
@@ -368,5 +481,17 @@ mod tests {
         assert_eq!(plan.to_string(), "5000 for 10s, 0 for 1.5s, 40000 for 500ms");
         assert!("5000".parse::<RatePlan>().is_err() && "".parse::<RatePlan>().is_err());
         assert_eq!("a.b = c=d".parse::<SettingArg>().map(|p| p.to_string()), Ok("a.b=c=d".to_string()));
+    }
+
+    #[test]
+    fn weighted_sizes_are_normalized_and_validated() {
+        let mix: RecordSizes = "100:75%, 1000..3kB:25%".parse().expect("weighted sizes");
+        assert_eq!(mix.to_string(), "100:75,1000..3000:25");
+        assert_eq!(mix.bounds(), Sizes { min: 100, max: 3000 });
+        for invalid in
+            ["1,000", "100:", "100:1,", "100:0", "100:-1,200:2", "100:nan", "100:inf", "90..30:1,50:1"]
+        {
+            assert!(invalid.parse::<RecordSizes>().is_err(), "{invalid}");
+        }
     }
 }

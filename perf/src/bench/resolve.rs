@@ -1,5 +1,5 @@
-//! From knobs to a plan: flags win over the workload file, which wins over the defaults. Every value
-//! is noted with its origin, for the report.
+//! Builds a plan from load options. Flags override the workload file, which overrides the defaults. Each value is
+//! recorded with its origin for the report.
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use engine::record::Codec;
 
-use super::disk;
 use super::load_options::LoadOptions;
-use super::quantity::{AcksArg, Bytes, CodecArg, DurationArg, RatePlan, SettingArg, SizeRange};
+use super::quantity::{AcksArg, Bytes, CodecArg, DurationArg, RatePlan, SettingArg, SizeRange, ThreadsArg};
 use super::slo::Slo;
 use crate::load::access::ConnectionConfig;
 use crate::load::plan::{
-    Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Mode, Pace, Payload, Plan, Sizes, Stage, TopicDurability,
+    Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Membership, Mode, Pace, Payload, Plan, Stage, TopicDurability,
 };
 use crate::load::schedule;
 use crate::load::warm::WarmRule;
@@ -37,6 +36,9 @@ const WARM_MAX: Duration = Duration::from_secs(120);
 /// Kafka's `request.timeout.ms`.
 const ANSWERS_MAX: Duration = Duration::from_secs(30);
 
+/// Kafka's default `auto.commit.interval.ms`.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Replicas of a topic on several brokers.
 const REPLICAS: i16 = 3;
 
@@ -45,6 +47,8 @@ const REPLICAS: i16 = 3;
 pub struct ResolvedLoad {
     /// The load.
     pub plan: Plan,
+    /// `--threads auto`: the session replaces `plan.threads` once it knows the free CPUs.
+    pub threads_auto: bool,
     /// Brokers of our own.
     pub nodes: usize,
     /// Whether one of them is killed half-way.
@@ -113,114 +117,143 @@ impl OptionResolver<'_> {
     }
 }
 
-/// Settles what a bench will do. `topic` names the topic unless a knob does.
+/// Resolves the options of a run. `topic` is the default topic name.
 #[must_use]
 pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> ResolvedLoad {
     let mut p = OptionResolver { flags, file, settings: Vec::new() };
-    let mode = p.pick("mode", |k| &k.mode, || Mode::Both);
-    let sizes = p.pick("record-size", |k| &k.record_size, || SizeRange { min: 1024, max: 1024 });
-    let sizes = Sizes { min: sizes.min as usize, max: sizes.max as usize };
-    let keys = p.pick("keys", |k| &k.keys, || 0);
-    let depth = p.maybe("depth", |k| &k.depth);
-    let record_bytes = sizes.mean() + if keys > 0 { 8.0 } else { 0.0 };
-    let duration = p.pick("duration", |k| &k.duration, || DurationArg(Duration::from_secs(30))).0;
-    let (pace, stages) = pace(&mut p, depth, record_bytes, duration);
-    let depth = depth.unwrap_or_else(|| {
-        p.note("depth", &5, Origin::Default);
-        5
-    });
-    let preload = match mode {
-        Mode::FetchHot => p.pick("preload", |k| &k.preload, || Bytes(PRELOAD_HOT)).0,
-        Mode::FetchCold => p.pick("preload", |k| &k.preload, || Bytes(PRELOAD_COLD)).0,
-        Mode::Both | Mode::Produce => p.maybe("preload", |k| &k.preload).map_or(0, |bytes| bytes.0),
-    };
-    let tolerance = p.maybe("warmup-tolerance", |k| &k.warmup_tolerance);
-    let warm_rule = tolerance.map(|tolerance| WarmRule {
-        tolerance,
-        window: p.pick("warmup-window", |k| &k.warmup_window, || DurationArg(WARM_WINDOW)).0,
-        max: p.pick("warmup-max", |k| &k.warmup_max, || DurationArg(WARM_MAX)).0,
-        before: None,
-    });
-    let warm_like = p.maybe("warmup-like", |k| &k.warmup_like);
-    let catch_up = p.maybe("catch-up", |k| &k.catch_up).unwrap_or(0);
     let nodes = p.maybe("nodes", |k| &k.nodes).unwrap_or(1);
     let kill_one = p.maybe("kill-one", |k| &k.kill_one).unwrap_or(false);
-    // Noted for the report; the session makes the connections.
+    // Recorded for the report; the session makes the connections.
     p.maybe("tls", |k| &k.tls);
-    let replicas = if nodes > 1 { REPLICAS } else { -1 };
-    let acks = p.pick("acks", |k| &k.acks, || AcksArg(Acks::All)).0;
-    let transaction = p.maybe("transactional", |k| &k.transactional);
-    // A batch that is sent again after a failure must not be there twice.
-    let numbered = (nodes > 1 || transaction.is_some()) && acks == Acks::All && depth <= IDEMPOTENT_DEPTH_MAX;
+    let mut plan = base_plan(&mut p, topic);
+    (plan.pace, plan.stages) = pace(&mut p, plan.record_bytes_mean(), plan.duration);
+    plan.idempotence = idempotence(&mut p, &plan, nodes);
+    if !plan.existing_topic {
+        plan.topic_configs = topic_configs(&mut p);
+        plan.partitions = p.pick("partitions", |k| &k.partitions, || 6);
+        let replicas = if nodes > 1 { REPLICAS } else { -1 };
+        plan.replication = p.pick("replication-factor", |k| &k.replication_factor, || replicas);
+    }
+    let threads = p.maybe("threads", |k| &k.threads);
+    if let Some(ThreadsArg::Count(count)) = threads {
+        plan.threads = count;
+    }
+    if let Some(revision) = file.omb_revision {
+        p.note("omb-revision", &revision, Origin::Derived);
+    }
+    ResolvedLoad {
+        plan,
+        threads_auto: threads == Some(ThreadsArg::Auto),
+        nodes,
+        kill_one,
+        name: flags.name.as_deref().or(file.name.as_deref()).unwrap_or("embedded-default").to_string(),
+        slos: slos(&mut p),
+        payload_file: p.maybe("payload-file", |k| &k.payload_file).map(PathBuf::from),
+        warm_like: p.maybe("warmup-like", |k| &k.warmup_like).map(PathBuf::from),
+        settings: p.settings,
+    }
+}
+
+/// The plan without its rate, idempotence, topic layout and threads.
+fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
+    let mode = p.pick("mode", |k| &k.mode, || Mode::Both);
+    let sizes = p.pick("record-size", |k| &k.record_size, || SizeRange { min: 1024, max: 1024 }.into());
     let codec = p.pick("compression", |k| &k.compression, || CodecArg(Codec::None)).0;
-    let payload_file = p.maybe("payload-file", |k| &k.payload_file);
-    let mut plan = Plan {
+    Plan {
         brokers: Vec::new(),
         access: ConnectionConfig::default(),
         topic: p.pick("topic", |k| &k.topic, || topic),
-        topic_configs: topic_configs(&mut p),
-        partitions: p.pick("partitions", |k| &k.partitions, || 6),
-        replication: p.pick("replication-factor", |k| &k.replication_factor, || replicas),
+        topics: p.maybe("topics", |k| &k.topics).unwrap_or(1),
+        existing_topic: p.maybe("existing-topic", |k| &k.existing_topic).unwrap_or(false),
+        topic_configs: Vec::new(),
+        partitions: 1,
+        replication: -1,
         mode,
-        pace,
-        stages,
+        pace: Pace::Closed,
+        stages: Vec::new(),
         batch_records: p.maybe("batch-records", |k| &k.batch_records).unwrap_or(1),
-        depth,
-        sizes,
-        payload: payload(&mut p, codec),
-        keys,
+        depth: p.pick("depth", |k| &k.depth, || 5),
+        sizes: sizes.bounds(),
+        size_weights: sizes.weights(),
+        payload: payload(p, codec),
+        payload_pool: p.maybe("payload-pool", |k| &k.payload_pool).unwrap_or(1),
+        keys: p.pick("keys", |k| &k.keys, || 0),
         key_spread: p.maybe("key-spread", |k| &k.key_spread).unwrap_or_default(),
         batch_bytes: p.pick("batch-size", |k| &k.batch_size, || Bytes(16 << 10)).0 as usize,
         linger: p.pick("linger", |k| &k.linger, || DurationArg(Duration::ZERO)).0,
+        request_bytes: p.maybe("request-size", |k| &k.request_size).map(|bytes| bytes.0 as usize),
         producers: p.pick("producers", |k| &k.producers, || 4),
         consumers: match mode {
             Mode::Produce => 0,
             _ => p.pick("consumers", |k| &k.consumers, || 2),
         },
         groups: p.maybe("groups", |k| &k.groups).unwrap_or(1),
+        membership: membership(p, mode),
         start_at: p.maybe("start-at", |k| &k.start_at).unwrap_or_default(),
-        catch_up,
+        catch_up: p.maybe("catch-up", |k| &k.catch_up).unwrap_or(0),
         catch_up_after: p.maybe("catch-up-after", |k| &k.catch_up_after).map_or(Duration::ZERO, |t| t.0),
-        acks,
+        acks: p.pick("acks", |k| &k.acks, || AcksArg(Acks::All)).0,
         codec,
-        idempotence: p.pick("idempotence", |k| &k.idempotence, || numbered),
+        idempotence: false,
         warm_up: p.pick("warmup", |k| &k.warmup, || DurationArg(Duration::from_secs(5))).0,
-        warm_rule,
-        transaction,
-        duration,
-        interval: data::interval_length(duration),
-        bytes_max: 0,
-        preload_bytes: preload,
+        warm_rule: warm_rule(p),
+        transaction: p.maybe("transactional", |k| &k.transactional),
+        duration: p.pick("duration", |k| &k.duration, || DurationArg(Duration::from_secs(30))).0,
+        interval: Duration::from_secs(1),
+        bytes_max: p.maybe("bytes", |k| &k.bytes).map_or(u64::MAX, |bytes| bytes.0),
+        preload_bytes: preload_bytes(p, mode),
         fetch_bytes: p.pick("fetch-max-bytes", |k| &k.fetch_max_bytes, || Bytes(1 << 20)).0 as usize,
         rtt: p.maybe("rtt", |k| &k.rtt).map_or(Duration::ZERO, |rtt| rtt.0),
         answers_max: ANSWERS_MAX,
         read_back: true,
         seed: p.pick("seed", |k| &k.seed, || 1),
-        core: None,
-    };
-    plan.bytes_max = match p.maybe("bytes", |k| &k.bytes) {
-        Some(Bytes(budget)) => budget,
-        None => {
-            let planned = disk::planned_bytes(&plan);
-            p.note("bytes", &Bytes(planned), Origin::Derived);
-            planned
-        }
-    };
-    let name =
-        flags.name.clone().or_else(|| file.name.clone()).unwrap_or_else(|| "embedded-default".to_string());
-    let slos = slos(&mut p);
-    let [payload_file, warm_like] = [payload_file, warm_like].map(|file| file.map(PathBuf::from));
-    ResolvedLoad { plan, nodes, kill_one, name, slos, payload_file, warm_like, settings: p.settings }
+        threads: 1,
+        cpus: Vec::new(),
+        worker: None,
+    }
+}
+
+fn preload_bytes(p: &mut OptionResolver<'_>, mode: Mode) -> u64 {
+    match mode {
+        Mode::FetchHot => p.pick("preload", |k| &k.preload, || Bytes(PRELOAD_HOT)).0,
+        Mode::FetchCold => p.pick("preload", |k| &k.preload, || Bytes(PRELOAD_COLD)).0,
+        Mode::Both | Mode::Produce => p.maybe("preload", |k| &k.preload).map_or(0, |bytes| bytes.0),
+    }
+}
+
+fn warm_rule(p: &mut OptionResolver<'_>) -> Option<WarmRule> {
+    let tolerance = p.maybe("warmup-tolerance", |k| &k.warmup_tolerance);
+    tolerance.map(|tolerance| WarmRule {
+        tolerance,
+        window: p.pick("warmup-window", |k| &k.warmup_window, || DurationArg(WARM_WINDOW)).0,
+        max: p.pick("warmup-max", |k| &k.warmup_max, || DurationArg(WARM_MAX)).0,
+        before: None,
+    })
+}
+
+/// As in Java's producer, conflicting `acks` or `depth` settings disable the default instead of failing.
+fn idempotence(p: &mut OptionResolver<'_>, plan: &Plan, nodes: usize) -> bool {
+    let preferred =
+        p.flags.prefer_idempotence || p.file.prefer_idempotence || nodes > 1 || plan.transaction.is_some();
+    let possible = plan.acks == Acks::All && plan.depth <= IDEMPOTENT_DEPTH_MAX;
+    p.pick("idempotence", |k| &k.idempotence, || preferred && possible)
+}
+
+fn membership(p: &mut OptionResolver<'_>, mode: Mode) -> Option<Membership> {
+    // A workload with groups can still run with `--mode produce`.
+    if mode != Mode::Both && p.flags.group_protocol.is_none() {
+        return None;
+    }
+    Some(Membership {
+        protocol: p.maybe("group-protocol", |k| &k.group_protocol)?.protocol()?,
+        commit_interval: p.pick("commit-interval", |k| &k.commit_interval, || DurationArg(COMMIT_INTERVAL)).0,
+        per_topic: p.maybe("group-per-topic", |k| &k.group_per_topic).unwrap_or(false),
+    })
 }
 
 /// A rate makes an open loop; a depth without a rate a closed one; neither, the default rate. A rate or a depth given by a
 /// flag replaces whatever rate the workload names.
-fn pace(
-    p: &mut OptionResolver<'_>,
-    depth: Option<usize>,
-    record_bytes: f64,
-    window: Duration,
-) -> (Pace, Vec<Stage>) {
+fn pace(p: &mut OptionResolver<'_>, record_bytes: f64, window: Duration) -> (Pace, Vec<Stage>) {
     let (flags, file) = (p.flags, p.file);
     let nothing = LoadOptions::default();
     let (source, origin) = match () {
@@ -243,7 +276,7 @@ fn pace(
         p.note("rate-of-max", &share, origin);
         let arrivals = p.pick("arrivals", |k| &k.arrivals, || Arrivals::Poisson);
         return (Pace::OfMax { share: share.0, arrivals }, stages);
-    } else if depth.is_some() {
+    } else if flags.depth.or(file.depth).is_some() {
         0.0
     } else {
         p.note("rate", &RATE_DEFAULT, Origin::Default);
@@ -269,10 +302,10 @@ fn topic_configs(p: &mut OptionResolver<'_>) -> Vec<(String, String)> {
         p.note("topic-config", pair, Origin::Flag);
         configs.push((pair.name.clone(), pair.value.clone()));
     }
-    let promised = p.maybe("promise", |k| &k.promise).map(TopicDurability::flush_messages);
-    let relaxed = p.maybe("relaxed", |k| &k.relaxed);
-    // A flag says more than a workload's other word for the same thing.
-    let messages = if flags.promise.is_some() { promised } else { relaxed.or(promised) };
+    // Only the effective option is recorded, because the two flags conflict on a command line.
+    let relaxed = if flags.promise.is_some() { None } else { p.maybe("relaxed", |k| &k.relaxed) };
+    let messages =
+        relaxed.or_else(|| p.maybe("promise", |k| &k.promise).map(TopicDurability::flush_messages));
     if let Some(messages) = messages {
         configs.retain(|(name, _)| name != "flush.messages");
         configs.push(("flush.messages".to_string(), messages.to_string()));
@@ -291,12 +324,14 @@ fn slos(p: &mut OptionResolver<'_>) -> Vec<Slo> {
 }
 
 fn payload(p: &mut OptionResolver<'_>, codec: Codec) -> Payload {
-    let share = p.maybe("random-share", |k| &k.random_share).map(|share| share.0);
-    // Random bytes tell a codec nothing, so that it would only be measured at its worst.
+    let has_file = p.flags.payload_file.is_some() || p.file.payload_file.is_some();
+    let share =
+        if has_file { None } else { p.maybe("random-share", |k| &k.random_share).map(|share| share.0) };
+    // Fully random values would measure only a codec's worst case.
     Payload::Random { share: share.unwrap_or(if codec == Codec::None { 1.0 } else { 0.5 }) }
 }
 
-/// The same as the report has it.
+/// The plan as the report's `load` section.
 #[must_use]
 pub fn load_settings(plan: &Plan) -> LoadSettings {
     LoadSettings {
@@ -314,10 +349,11 @@ pub fn load_settings(plan: &Plan) -> LoadSettings {
         batch_records: plan.batch_records,
         max_records_per_s: None,
         keys: plan.keys,
-        record_bytes: plan.sizes.mean() as u64,
+        record_bytes: plan.value_bytes_mean() as u64,
         batch_bytes: plan.batch_bytes as u64,
         linger_ms: plan.linger.as_secs_f64() * 1e3,
         rtt_ms: plan.rtt.as_secs_f64() * 1e3,
+        topics: plan.topics as u32,
         partitions: plan.partitions as u32,
         producers: plan.producers as u32,
         consumers: plan.consumers as u32,
@@ -334,6 +370,7 @@ pub fn load_settings(plan: &Plan) -> LoadSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::load::plan::Sizes;
 
     fn knobs(toml: &str) -> LoadOptions {
         crate::bench::workload::parse(toml).expect("a workload")
@@ -347,7 +384,8 @@ mod tests {
         assert_eq!(plan.pace, Pace::Open { records_per_s: 20_000.0, arrivals: Arrivals::Poisson });
         assert_eq!((plan.mode, plan.duration.as_secs(), plan.warm_up.as_secs()), (Mode::Both, 30, 5));
         assert_eq!(plan.acks, Acks::All);
-        assert!((700_000_000..800_000_000).contains(&plan.bytes_max), "{}", plan.bytes_max);
+        assert_eq!((plan.bytes_max, plan.threads, plan.topics), (u64::MAX, 1, 1));
+        assert_eq!((plan.membership, plan.request_bytes, plan.idempotence), (None, None, false));
         assert!(settled.settings.iter().all(|s| matches!(s.origin, Origin::Default | Origin::Derived)));
     }
 
@@ -420,5 +458,13 @@ mod tests {
         assert_eq!(messages("promise = 'durable'", "relaxed = 7").as_deref(), Some("1"));
         assert_eq!(messages("", "promise = 'relaxed'"), Some(i64::MAX.to_string()));
         assert_eq!(messages("relaxed = 7", "promise = 'durable'").as_deref(), Some("7"));
+    }
+
+    #[test]
+    fn a_volume_rate_uses_the_weighted_mean_size() {
+        let plan =
+            settle(&knobs("mb-rate = 1\nrecord-size = '100:9,1100:1'"), &knobs(""), String::new()).plan;
+        assert!(matches!(plan.pace, Pace::Open { records_per_s: 5_000.0, .. }), "{:?}", plan.pace);
+        assert_eq!(load_settings(&plan).record_bytes, 200);
     }
 }

@@ -1,4 +1,4 @@
-//! Workload files: the knobs as TOML, or as OMB's YAML.
+//! Workload files: load options as TOML, or as OMB's YAML.
 
 use std::path::{Path, PathBuf};
 
@@ -72,13 +72,61 @@ pub(super) fn print(args: &WorkloadsArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads the workload of a bench, whichever kind of file it is, and says what was read otherwise than written.
+/// Reads the workload of a benchmark, adapts it to the target and prints a note for each deviation from the file.
 pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
+    let mut file = read_any_format(args)?;
+    let flags = &args.knobs;
+    // Leaders in a running cluster can change at any time, and only idempotent producers retry.
+    file.prefer_idempotence |= !args.brokers.is_empty();
+    let needs_groups = flags.commit_interval.is_some() || flags.group_per_topic == Some(true);
+    if needs_groups && flags.group_protocol.or(file.group_protocol).is_none() {
+        bail!(UsageError::new(
+            "--commit-interval and --group-per-topic require --group-protocol classic or consumer"
+        ));
+    }
+    if flags.existing_topic.or(file.existing_topic) == Some(true) {
+        check_existing_topic(args, &file)?;
+    }
+    Ok(file)
+}
+
+fn check_existing_topic(args: &BenchArgs, file: &LoadOptions) -> Result<(), UsageError> {
+    if args.brokers.is_empty() || (args.knobs.topic.is_none() && file.topic.is_none()) {
+        return Err(UsageError::new("--existing-topic requires --brokers and --topic NAME"));
+    }
+    if let Some(flag) = topic_creation_options(&args.knobs).first() {
+        return Err(UsageError::new(format!("--existing-topic never changes the topic; remove --{flag}")));
+    }
+    let ignored = topic_creation_options(file).join(", ");
+    if !ignored.is_empty() {
+        eprintln!("note    the existing topic keeps its settings; ignored in the workload: {ignored}");
+    }
+    Ok(())
+}
+
+/// The names of the given options that apply only when a topic is created.
+fn topic_creation_options(options: &LoadOptions) -> Vec<&'static str> {
+    let given = [
+        ("partitions", options.partitions.is_some()),
+        ("replication-factor", options.replication_factor.is_some()),
+        ("topic-config", !options.topic_config.is_empty()),
+        ("promise", options.promise.is_some()),
+        ("relaxed", options.relaxed.is_some()),
+    ];
+    given.into_iter().filter_map(|(name, is_given)| is_given.then_some(name)).collect()
+}
+
+fn read_omb(path: &Path, args: &BenchArgs) -> Result<omb::Omb, UsageError> {
+    let local_brokers = i16::try_from(args.knobs.nodes.unwrap_or(1)).ok().filter(|_| args.brokers.is_empty());
+    let replicas_max = args.knobs.replication_factor.filter(|replicas| *replicas > 0).or(local_brokers);
+    omb::read(path, args.driver.as_deref(), replicas_max).map_err(UsageError::because)
+}
+
+fn read_any_format(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
     match (&args.workload, &args.driver) {
         (None, _) => Ok(LoadOptions::default()),
-        (Some(path), driver) if omb::is_omb(path) => {
-            let omb =
-                omb::read(path, driver.as_deref(), args.brokers.is_empty()).map_err(UsageError::because)?;
+        (Some(path), _) if omb::is_omb(path) => {
+            let omb = read_omb(path, args)?;
             omb.notes.iter().for_each(|note| eprintln!("note    {note}"));
             Ok(omb.knobs)
         }
@@ -96,8 +144,7 @@ pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
 pub(super) fn asks_for_search(args: &BenchArgs) -> anyhow::Result<bool> {
     let Some(path) = args.workload.as_deref().filter(|path| omb::is_omb(path)) else { return Ok(false) };
     let paced = args.knobs.is_paced() || args.knobs.depth.is_some();
-    let omb =
-        omb::read(path, args.driver.as_deref(), args.brokers.is_empty()).map_err(UsageError::because)?;
+    let omb = read_omb(path, args)?;
     Ok(omb.search && !paced)
 }
 
@@ -164,5 +211,19 @@ mod tests {
         let text: Vec<String> =
             knobs.topic_config.iter().chain(&knobs.broker_config).map(ToString::to_string).collect();
         assert_eq!(text, ["cleanup.policy=delete", "retention.bytes=1000", "a.b=true"]);
+    }
+
+    #[test]
+    fn options_that_would_have_no_effect_are_rejected() {
+        for (line, expected) in [
+            ("bench --existing-topic --topic t", "requires --brokers"),
+            ("bench --existing-topic -b b:1", "--topic NAME"),
+            ("bench --existing-topic -b b:1 --topic t --promise durable", "remove --promise"),
+            ("bench --commit-interval 1s", "require --group-protocol"),
+        ] {
+            let args = crate::bench::Bench::parse(line.split(' ')).expect(line).args;
+            let error = of(&args).expect_err(line).to_string();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 }

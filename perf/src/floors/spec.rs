@@ -243,7 +243,7 @@ pub fn at_rate(records_per_s: f64, record_bytes: usize) -> FloorSpec {
 /// load has found its rate.
 #[must_use]
 pub fn for_load(plan: &Plan) -> Vec<FloorSpec> {
-    let record = plan.sizes.mean() as usize;
+    let record = plan.value_bytes_mean() as usize;
     let mut specs = Vec::new();
     if plan.mode.produces() {
         specs.push(overwrite(Flush::Fdatasync, 4 * KIB));

@@ -67,7 +67,7 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
         eprintln!("kept    {}", done.keys().cloned().collect::<Vec<_>>().join(", "));
     }
 
-    let stop: Arc<AtomicBool> = crate::stop::on_signal()?;
+    let stop: Arc<AtomicBool> = crate::stop::on_signal_or_hangup()?;
     let place = BrokerEnvironment {
         homes: args.data.join("peers"),
         data: args.data.join("versus"),

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::suite::Rule;
 use crate::bench::quantity::{Bytes, DurationArg};
-use crate::bench::{Bench, generator_ceiling};
+use crate::bench::{Bench, generator_ceiling, workload};
 use crate::process::{end_within, last_words, signal};
 use crate::security::certificate::Certificate;
 
@@ -61,6 +61,8 @@ impl Load<'_> {
         let mut flag = |name: &str, value: String| all.extend([format!("--{name}"), value]);
         flag("workload", self.workload.display().to_string());
         flag("brokers", self.address.clone());
+        // Polling an admin port would add work for only one of the brokers.
+        flag("broker-admin", "none".to_string());
         flag("broker-pid", self.pid.to_string());
         flag("broker-name", self.name.clone());
         flag("broker-cores", self.broker_cores.to_string());
@@ -85,6 +87,10 @@ impl Load<'_> {
         if let Some(certificate) = self.certificate {
             flag("command-property", certificate.trust());
         }
+        if !self.determines_idempotence() {
+            // The brokers are local, so the row gets the default of a local run rather than that of `--brokers`.
+            flag("idempotence", "false".to_string());
+        }
         match self.core {
             Some(core) => all.extend(["--load-core".to_string(), core.to_string()]),
             None => all.push("--unpinned".to_string()),
@@ -95,6 +101,17 @@ impl Load<'_> {
         all.extend(["--no-read-back".to_string(), "--json".to_string()]);
         all.extend(self.flags.iter().cloned());
         all
+    }
+
+    fn determines_idempotence(&self) -> bool {
+        // The benchmark process reports an unreadable workload.
+        let file = workload::read(&self.workload).unwrap_or_default();
+        file.idempotence.is_some()
+            || file.transactional.is_some()
+            || self
+                .flags
+                .iter()
+                .any(|flag| flag.starts_with("--idempotence") || flag.starts_with("--transactional"))
     }
 
     /// What its generator reaches on a broker that keeps nothing, 10^6 bytes a second.
@@ -196,7 +213,9 @@ mod tests {
         let bench = parsed(&load);
         assert_eq!((bench.args.load_core, bench.args.unpinned), (Some(1), false));
         assert_eq!(bench.args.knobs.warmup_like.as_deref(), Some("earlier/report.json"));
-        let free = parsed(&Load { core: None, flags: &[], ..load });
+        assert_eq!(bench.args.knobs.idempotence, Some(false));
+        let free = parsed(&Load { workload: "transactions".into(), core: None, flags: &[], ..load });
+        assert_eq!(free.args.knobs.idempotence, None);
         assert_eq!((free.args.load_core, free.args.unpinned), (None, true));
         assert_eq!(bench.args.broker_pid, Some(7));
         assert_eq!(bench.args.knobs.duration, Some(DurationArg(Duration::from_millis(1500))));
