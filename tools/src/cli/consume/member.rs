@@ -10,19 +10,20 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use perf::load::client::{CALL_TIMEOUT, ClientError};
-use wire::stored::consumer_protocol::{Subscription, subscription_bytes};
+use perf::load::group::assignment::{AssignedPartitions, decode_assignment, encode_assignment};
+use perf::load::group::range_assignor::{MemberSubscription, assign};
+use perf::load::group::requests::{MemberIdentity, commit_error};
+use wire::stored::consumer_protocol::subscription_bytes;
 use wire::{ErrorCode, heartbeat, join_group, leave_group, offset_commit, sync_group};
 
-use super::range_assignor::{MemberSubscription, assign};
 use super::reader::Cursor;
 use crate::cli::cluster::{Cluster, NamedPartition, refused};
-use crate::cli::group::assignment::{AssignedPartitions, bytes_of, parts_of};
 use crate::cli::group::view::committed;
 
-/// How long the group waits for a sign of life.
+/// The session timeout.
 const SESSION: Duration = Duration::from_secs(30);
 
-/// How often one is given.
+/// The heartbeat interval.
 const HEARTBEAT: Duration = Duration::from_secs(3);
 
 /// How long a join may take: as long as the slowest member may, five minutes in most clients.
@@ -34,18 +35,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// How long the last commit is tried.
 const LAST_COMMIT: Duration = Duration::from_secs(10);
 
-/// The assignor that every client offers.
-const ASSIGNOR: &str = "range";
-
-const CONSUMER: &str = "consumer";
-
 /// The member.
 pub(super) struct Member {
-    group: String,
+    identity: MemberIdentity,
     coordinator: i32,
-    /// Empty until the coordinator gives one.
-    id: String,
-    generation: i32,
     beat_at: Instant,
     /// As the leader: how many partitions each topic had that we gave out.
     given: Option<BTreeMap<String, i32>>,
@@ -54,12 +47,12 @@ pub(super) struct Member {
 impl Member {
     /// Finds the coordinator; joins nothing yet.
     pub(super) fn new(cluster: &mut Cluster, group: &str) -> Result<Member, ClientError> {
-        let (coordinator, group, id) = (cluster.coordinator(group)?, group.to_owned(), String::new());
-        Ok(Member { group, coordinator, id, generation: -1, beat_at: Instant::now(), given: None })
+        let (coordinator, identity) = (cluster.coordinator(group)?, MemberIdentity::new(group.to_owned()));
+        Ok(Member { identity, coordinator, beat_at: Instant::now(), given: None })
     }
 
     /// Joins for these topics, as often as it takes until the group has agreed: the partitions that are ours. `None` if it
-    /// is to stop before; a request that is under way waits for its answer.
+    /// is to stop before; a request that is under way waits for its response.
     pub(super) fn join(
         &mut self,
         cluster: &mut Cluster,
@@ -67,7 +60,7 @@ impl Member {
         stop: &AtomicBool,
     ) -> anyhow::Result<Option<AssignedPartitions>> {
         // It may be another broker since the last time.
-        self.coordinator = cluster.coordinator(&self.group)?;
+        self.coordinator = cluster.coordinator(&self.identity.group)?;
         let deadline = Instant::now() + JOIN_PATIENCE;
         while !stop.load(Ordering::Relaxed) {
             let code = match self.try_join(cluster, topics)? {
@@ -79,12 +72,12 @@ impl Member {
             };
             match code {
                 ErrorCode::MemberIdRequired | ErrorCode::RebalanceInProgress => {}
-                ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => self.id.clear(),
+                ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => self.identity.member_id.clear(),
                 code if code.is_retriable() && Instant::now() < deadline => {
                     sleep(PAUSE);
-                    self.coordinator = cluster.coordinator(&self.group)?;
+                    self.coordinator = cluster.coordinator(&self.identity.group)?;
                 }
-                code => return Err(refused(format!("join group {}", self.group), code, None).into()),
+                code => return Err(refused(format!("join group {}", self.identity.group), code, None).into()),
             }
         }
         Ok(None)
@@ -98,57 +91,32 @@ impl Member {
     ) -> anyhow::Result<Result<AssignedPartitions, ErrorCode>> {
         let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
         let metadata = subscription_bytes(&topics);
-        let millis = SESSION.as_millis() as i32;
-        let request = join_group::Request {
-            group_id: &self.group,
-            session_timeout_ms: millis,
-            rebalance_timeout_ms: millis,
-            member_id: &self.id,
-            protocol_type: CONSUMER,
-            protocols: vec![join_group::Protocol { name: ASSIGNOR, metadata: &metadata }],
-            ..join_group::Request::default()
-        };
+        let request = self.identity.join(&metadata, SESSION);
         let client = cluster.node(self.coordinator)?;
         client.set_patience(JOIN_PATIENCE)?;
-        let answer: join_group::Response<'_> = client.call(&request)?;
-        let (code, id) = (answer.error_code, answer.member_id.into_owned());
-        let (generation, leads) = (answer.generation_id, answer.leader == id && !answer.skip_assignment);
-        let candidate = |m: join_group::Member<'_>| {
-            let wanted =
-                Subscription::from_bytes(&m.metadata).context("cannot decode a member's subscription")?;
-            let topics = wanted.topics.into_iter().map(str::to_owned).collect();
-            let instance = m.group_instance_id.map(std::borrow::Cow::into_owned);
-            anyhow::Ok(MemberSubscription { id: m.member_id.into_owned(), instance, topics })
-        };
-        let members: anyhow::Result<Vec<MemberSubscription>> =
-            answer.members.into_iter().map(candidate).collect();
+        let response: join_group::Response<'_> = client.call(&request)?;
+        let (code, id) = (response.error_code, response.member_id.into_owned());
+        let (generation, leads) =
+            (response.generation_id, response.leader == id && !response.skip_assignment);
+        let members: Result<Vec<_>, _> = response.members.iter().map(MemberSubscription::decode).collect();
+        let members = members.context("cannot decode a member's subscription");
         cluster.node(self.coordinator)?.set_patience(CALL_TIMEOUT)?;
         if !id.is_empty() {
-            self.id = id;
+            self.identity.member_id = id;
         }
         if code.is_err() {
             return Ok(Err(code));
         }
-        self.generation = generation;
+        self.identity.generation = generation;
         self.given = None;
         let given = if leads { self.give_out(cluster, &members?)? } else { Vec::new() };
-        let assignments =
-            given.iter().map(|(member_id, assignment)| sync_group::Assignment { member_id, assignment });
-        let request = sync_group::Request {
-            group_id: &self.group,
-            generation_id: generation,
-            member_id: &self.id,
-            protocol_type: Some(CONSUMER),
-            protocol_name: Some(ASSIGNOR),
-            assignments: assignments.collect(),
-            ..sync_group::Request::default()
-        };
+        let request = self.identity.sync(&given);
         let client = cluster.node(self.coordinator)?;
         // The leader may take its time.
         client.set_patience(JOIN_PATIENCE)?;
-        let answer: sync_group::Response<'_> = client.call(&request)?;
-        let code = answer.error_code;
-        let parts = parts_of(&answer.assignment).context("cannot decode the partition assignment");
+        let response: sync_group::Response<'_> = client.call(&request)?;
+        let code = response.error_code;
+        let parts = decode_assignment(&response.assignment).context("cannot decode the partition assignment");
         cluster.node(self.coordinator)?.set_patience(CALL_TIMEOUT)?;
         if code.is_err() {
             return Ok(Err(code));
@@ -167,7 +135,7 @@ impl Member {
         let partitions = counts(cluster, &names)?;
         let parts = assign(members, &partitions);
         self.given = Some(partitions);
-        Ok(parts.into_iter().map(|(id, parts)| (id, bytes_of(&parts))).collect())
+        Ok(parts.into_iter().map(|(id, parts)| (id, encode_assignment(&parts))).collect())
     }
 
     /// Whether partitions were added since we gave them out. Only the group's leader looks, as in every client.
@@ -177,23 +145,18 @@ impl Member {
         Ok(counts(cluster, &names)? != *given)
     }
 
-    /// Gives a sign of life where one is due. False if the group gives partitions out anew.
+    /// Sends a heartbeat if one is due. Returns false if the group is rebalancing.
     pub(super) fn is_in(&mut self, cluster: &mut Cluster) -> anyhow::Result<bool> {
         if self.beat_at.elapsed() < HEARTBEAT {
             return Ok(true);
         }
-        let request = heartbeat::Request {
-            group_id: &self.group,
-            generation_id: self.generation,
-            member_id: &self.id,
-            ..heartbeat::Request::default()
-        };
-        let answer: heartbeat::Response = cluster.node(self.coordinator)?.call(&request)?;
+        let request = self.identity.heartbeat();
+        let response: heartbeat::Response = cluster.node(self.coordinator)?.call(&request)?;
         self.beat_at = Instant::now();
-        self.stays(cluster, answer.error_code, "heartbeat to")
+        self.stays(cluster, response.error_code, "heartbeat to")
     }
 
-    /// Commits how far the partitions were printed. False if the group gives them out anew.
+    /// Commits how far the partitions were printed. Returns false if the group is rebalancing.
     pub(super) fn commit(&mut self, cluster: &mut Cluster, cursors: &mut [Cursor]) -> anyhow::Result<bool> {
         let mut by_topic: BTreeMap<&str, Vec<offset_commit::Partition<'_>>> = BTreeMap::new();
         for cursor in cursors.iter().filter(|c| c.next != c.committed) {
@@ -206,23 +169,11 @@ impl Member {
         if by_topic.is_empty() {
             return Ok(true);
         }
-        let topics = by_topic.into_iter().map(|(name, partitions)| offset_commit::Topic {
-            name,
-            partitions,
-            ..offset_commit::Topic::default()
-        });
-        let request = offset_commit::Request {
-            group_id: &self.group,
-            generation_id_or_member_epoch: self.generation,
-            member_id: &self.id,
-            topics: topics.collect(),
-            ..offset_commit::Request::default()
-        };
+        let request = self.identity.commit(by_topic);
         let client = cluster.node(self.coordinator)?;
-        let answer: offset_commit::Response<'_> =
+        let response: offset_commit::Response<'_> =
             client.call_up_to(offset_commit::NEWEST_BY_NAME, &request)?;
-        let results = answer.topics.iter().flat_map(|t| &t.partitions);
-        let code = results.map(|p| p.error_code).find(|code| code.is_err()).unwrap_or_default();
+        let code = commit_error(&response);
         if !code.is_err() {
             cursors.iter_mut().for_each(|c| c.committed = c.next);
         }
@@ -242,7 +193,10 @@ impl Member {
         let printed = |cursors: &[Cursor]| cursors.iter().any(|c| c.next != c.committed);
         while self.commit(cluster, cursors)? && printed(cursors) && Instant::now() < deadline {}
         if printed(cursors) {
-            bail!("final offset commit failed for group {}; some records will be consumed again", self.group);
+            bail!(
+                "final offset commit failed for group {}; some records will be consumed again",
+                self.identity.group
+            );
         }
         Ok(())
     }
@@ -252,15 +206,15 @@ impl Member {
             ErrorCode::None => Ok(true),
             ErrorCode::RebalanceInProgress => Ok(false),
             ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => {
-                self.id.clear();
+                self.identity.member_id.clear();
                 Ok(false)
             }
             code if code.is_retriable() => {
                 sleep(PAUSE);
-                self.coordinator = cluster.coordinator(&self.group)?;
+                self.coordinator = cluster.coordinator(&self.identity.group)?;
                 Ok(true)
             }
-            code => Err(refused(format!("{what} group {}", self.group), code, None).into()),
+            code => Err(refused(format!("{what} group {}", self.identity.group), code, None).into()),
         }
     }
 
@@ -269,17 +223,15 @@ impl Member {
         &self,
         cluster: &mut Cluster,
     ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
-        committed(cluster, self.coordinator, &self.group)
+        committed(cluster, self.coordinator, &self.identity.group)
     }
 
     /// Leaves, so that the others need not wait for our session to end. If that fails, they do.
     pub(super) fn leave(&mut self, cluster: &mut Cluster) {
-        if self.id.is_empty() {
+        if self.identity.member_id.is_empty() {
             return;
         }
-        let member = leave_group::Member { member_id: &self.id, ..leave_group::Member::default() };
-        let request =
-            leave_group::Request { group_id: &self.group, member_id: &self.id, members: vec![member] };
+        let request = self.identity.leave();
         let Ok(client) = cluster.node(self.coordinator) else { return };
         let _ = client.call::<_, leave_group::Response<'_>>(&request);
     }

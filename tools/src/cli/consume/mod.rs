@@ -6,13 +6,11 @@
 //! | `start_offset` | Parses `--offset` and resolves it for each partition |
 //! | `reader` | Fetches and prints records |
 //! | `member` | Classic group protocol: join, heartbeat, commit and leave |
-//! | `range_assignor` | Assigns partitions when this consumer is the group leader |
 //!
 //! An offset is committed only after its records have been flushed to standard output. Partitions and matching topics
 //! that are created later are consumed from their log start offset.
 
 mod member;
-mod range_assignor;
 mod reader;
 mod start_offset;
 mod topics;
@@ -23,6 +21,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use perf::load::group::assignment::AssignedPartitions;
 
 use self::member::Member;
 use self::reader::{Cursor, Reader};
@@ -31,7 +30,6 @@ use super::cluster::{Cluster, NamedPartition};
 use super::connect::ConnectionArgs;
 use super::exit::{INTERRUPTED, UsageError};
 use super::format::Format;
-use super::group::assignment::AssignedPartitions;
 use super::pattern::Pattern;
 
 /// How often a group's member commits while records flow.

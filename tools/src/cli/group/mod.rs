@@ -3,7 +3,6 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `view` | Collects a group's state, members, committed offsets and lag |
-//! | `assignment` | Encodes and decodes a member's partition assignment |
 //! | `describe` | Prints groups as tables or JSON |
 //! | `selector` | Parses and resolves partition selectors such as `orders:0,2` |
 //! | `offsets_file` | Parses the CSV file of `--from-file` |
@@ -11,7 +10,6 @@
 //!
 //! A reset requires `--execute` and an empty group. A deletion requires confirmation or `--yes`.
 
-pub(super) mod assignment;
 mod describe;
 mod offsets_file;
 mod reset;

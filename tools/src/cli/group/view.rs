@@ -4,14 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use perf::load::client::ClientError;
 use perf::load::clock::wall_ms;
+use perf::load::group::assignment::{AssignedPartitions, decode_assignment};
+use perf::load::group::requests::{OFFSET_FETCH_BY_NAME, committed_offsets, offset_fetch_request};
 use wire::{ApiKey, ErrorCode, consumer_group_describe, describe_groups, offset_fetch};
 
-use super::assignment::{AssignedPartitions, parts_of};
 use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused, until_ready};
 use crate::cli::time_lag;
-
-/// The newest OffsetFetch that names topics; later ones want ids.
-const OFFSET_FETCH_BY_NAME: i16 = 9;
 
 /// A group.
 pub(super) struct GroupDescription {
@@ -143,32 +141,12 @@ pub(in crate::cli) fn committed(
     group: &str,
 ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
     let (code, found) = until_ready(|| {
-        let one = offset_fetch::Group { group_id: group, topics: None, ..offset_fetch::Group::default() };
-        let request = offset_fetch::Request {
-            group_id: group,
-            topics: None,
-            groups: vec![one],
-            ..offset_fetch::Request::default()
-        };
         let client = cluster.node(coordinator)?;
-        let answer: offset_fetch::Response<'_> = client.call_up_to(OFFSET_FETCH_BY_NAME, &request)?;
-        let mut found = BTreeMap::new();
-        let mut code = answer.error_code;
-        for topic in answer.topics {
-            for p in topic.partitions.into_iter().filter(|p| !p.error_code.is_err()) {
-                found.insert((topic.name.to_string(), p.partition_index), p.committed_offset);
-            }
-        }
-        for group in answer.groups {
-            code = group.error_code;
-            for topic in group.topics {
-                for p in topic.partitions.into_iter().filter(|p| !p.error_code.is_err()) {
-                    found.insert((topic.name.to_string(), p.partition_index), p.committed_offset);
-                }
-            }
-        }
-        found.retain(|_, offset| *offset >= 0);
-        Ok((code, found))
+        let response: offset_fetch::Response<'_> =
+            client.call_up_to(OFFSET_FETCH_BY_NAME, &offset_fetch_request(group))?;
+        let (code, offsets) = committed_offsets(&response);
+        let valid = offsets.iter().filter(|o| !o.error.is_err() && o.offset >= 0);
+        Ok((code, valid.map(|o| ((o.topic.to_owned(), o.partition), o.offset)).collect()))
     })?;
     // A group that was never there has committed nothing.
     if code.is_err() && code != ErrorCode::GroupIdNotFound {
@@ -206,7 +184,7 @@ fn of_classic(cluster: &mut Cluster, coordinator: i32, group: &str) -> Result<Gr
             client_id: m.client_id.into_owned(),
             host: m.client_host.into_owned(),
             // Members of other kinds, such as Connect's workers, say something else here.
-            parts: parts_of(&m.member_assignment).unwrap_or_default(),
+            parts: decode_assignment(&m.member_assignment).unwrap_or_default(),
         };
         // Before version 6 a group that does not exist is "Dead".
         let code = if found.group_state == "Dead" { ErrorCode::GroupIdNotFound } else { found.error_code };

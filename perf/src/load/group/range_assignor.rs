@@ -1,20 +1,39 @@
-//! Kafka's range assignor: of each topic, every member that wants it gets neighbours, the first ones one
-//! more where it does not come out even.
+//! Kafka's range assignor: each subscriber of a topic gets consecutive partitions, and the first ones share the remainder.
 
 use std::collections::BTreeMap;
 
-use crate::cli::group::assignment::AssignedPartitions;
+use wire::stored::consumer_protocol::Subscription;
+use wire::{DecodeError, join_group};
 
-/// A member of the group, as the leader is told.
-pub(super) struct MemberSubscription {
-    pub(super) id: String,
-    /// Static members keep their place in the order over restarts.
-    pub(super) instance: Option<String>,
-    pub(super) topics: Vec<String>,
+use super::assignment::AssignedPartitions;
+
+/// A member as listed in the group leader's JoinGroup response.
+#[derive(Debug)]
+pub struct MemberSubscription {
+    id: String,
+    /// Static members keep their position across restarts.
+    instance: Option<String>,
+    /// The subscribed topics.
+    pub topics: Vec<String>,
 }
 
-/// What each member gets, by id. `partitions` is how many each topic has.
-pub(super) fn assign(
+impl MemberSubscription {
+    /// Decodes the member's subscription metadata.
+    pub fn decode(member: &join_group::Member<'_>) -> Result<MemberSubscription, DecodeError> {
+        Ok(MemberSubscription {
+            id: member.member_id.to_string(),
+            instance: member.group_instance_id.as_deref().map(str::to_owned),
+            topics: Subscription::from_bytes(&member.metadata)?
+                .topics
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
+        })
+    }
+}
+
+/// The assignments by member ID, given the partition count of each topic.
+pub fn assign(
     members: &[MemberSubscription],
     partitions: &BTreeMap<String, i32>,
 ) -> BTreeMap<String, AssignedPartitions> {
@@ -24,16 +43,17 @@ pub(super) fn assign(
     // Static members first, as in Kafka.
     order.sort_by_key(|m| (m.instance.is_none(), m.instance.clone(), m.id.clone()));
     for (topic, &count) in partitions {
-        let wanting: Vec<&&MemberSubscription> = order.iter().filter(|m| m.topics.contains(topic)).collect();
-        let Ok(members) = i32::try_from(wanting.len()) else { continue };
+        let subscribers: Vec<&&MemberSubscription> =
+            order.iter().filter(|m| m.topics.contains(topic)).collect();
+        let Ok(members) = i32::try_from(subscribers.len()) else { continue };
         if members == 0 {
             continue;
         }
         let (each, more) = (count / members, count % members);
         let mut next = 0;
-        for (at, member) in (0..).zip(wanting) {
+        for (at, member) in (0..).zip(subscribers) {
             let end = next + each + i32::from(at < more);
-            let mine = parts.get_mut(&member.id).expect("everybody has an entry");
+            let mine = parts.get_mut(&member.id).expect("every member has an entry");
             mine.insert(topic.clone(), (next..end).collect());
             next = end;
         }

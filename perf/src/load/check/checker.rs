@@ -1,0 +1,154 @@
+//! The consumers' side of the data check.
+
+use std::collections::BTreeSet;
+
+use super::evidence::{Evidence, ReaderGroup, SessionEvidence};
+use super::ledger::Ledgers;
+use super::span::Span;
+use super::verdict::ReadEnd;
+use crate::load::plan::Expiry;
+use crate::load::stamp::Stamp;
+
+/// Identifies one consumer's ownership of one partition, from assignment to revocation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SessionId(usize);
+
+#[derive(Debug)]
+struct Session {
+    /// Everything before `current`.
+    evidence: SessionEvidence,
+    current: Span,
+    revoked: bool,
+}
+
+/// Collects what the consumers of one thread read.
+#[derive(Debug)]
+pub struct Checker {
+    run: u32,
+    producers: usize,
+    expiry: Expiry,
+    existing_topic: bool,
+    groups: BTreeSet<ReaderGroup>,
+    sessions: Vec<Session>,
+    records_read: u64,
+}
+
+impl Checker {
+    /// `producers` is the total over all workers. Records of other clients are allowed only in an `existing_topic`.
+    #[must_use]
+    pub fn new(run: u32, producers: usize, expiry: Expiry, existing_topic: bool) -> Checker {
+        let (groups, sessions) = (BTreeSet::new(), Vec::new());
+        Checker { run, producers, expiry, existing_topic, groups, sessions, records_read: 0 }
+    }
+
+    /// Declares a group, so that its records count as unchecked even if it never gets an assignment.
+    pub fn expect_group(&mut self, group: ReaderGroup) {
+        self.groups.insert(group);
+    }
+
+    /// Starts reading a partition at `offset`. The group as a whole began at `origin`.
+    pub fn assign(&mut self, group: ReaderGroup, partition: usize, origin: i64, offset: i64) -> SessionId {
+        self.expect_group(group);
+        let evidence = SessionEvidence {
+            group,
+            partition: partition as u32,
+            origin,
+            spans: Vec::new(),
+            passes: Vec::new(),
+            end: ReadEnd::Interrupted,
+        };
+        self.sessions.push(Session { evidence, current: Span::at(offset), revoked: false });
+        SessionId(self.sessions.len() - 1)
+    }
+
+    /// Ends a session because the partition moves to another consumer.
+    pub fn revoke(&mut self, session: SessionId) {
+        self.sessions[session.0].revoked = true;
+    }
+
+    /// Checks the value of the next record, and returns its stamp if it belongs to this run.
+    pub fn record(&mut self, session: SessionId, value: &[u8]) -> Option<Stamp> {
+        let span = &mut self.sessions[session.0].current;
+        match Stamp::read(value).filter(|stamp| stamp.run == self.run) {
+            Some(stamp) if (stamp.producer as usize) < self.producers => {
+                span.record(stamp.producer, stamp.sequence);
+                self.records_read += 1;
+                return Some(stamp);
+            }
+            None if self.existing_topic => span.foreign += 1,
+            _ => span.corrupt += 1,
+        }
+        None
+    }
+
+    /// Counts an unreadable batch. Its records will also count as lost.
+    pub fn corrupt_batch(&mut self, session: SessionId) {
+        self.sessions[session.0].current.corrupt += 1;
+    }
+
+    /// Notes that all records below `offset` have been passed to [`Checker::record`].
+    pub fn advance(&mut self, session: SessionId, offset: i64) {
+        self.sessions[session.0].current.end = offset;
+    }
+
+    /// Jumps forward to the log start offset.
+    pub fn skip_to(&mut self, session: SessionId, offset: i64) {
+        let span = &mut self.sessions[session.0].current;
+        span.skipped += offset.abs_diff(span.end);
+        span.end = offset;
+    }
+
+    /// Ends the current span because its end offset is being committed, and another consumer may resume there.
+    pub fn commit_sent(&mut self, session: SessionId) {
+        let Session { evidence, current, .. } = &mut self.sessions[session.0];
+        if current.start < current.end {
+            evidence.spans.push(std::mem::replace(current, Span::at(current.end)));
+        }
+    }
+
+    /// Joins the spans up to the latest commit, because no consumer will resume before it.
+    pub fn commit_acknowledged(&mut self, session: SessionId) {
+        let spans = &mut self.sessions[session.0].evidence.spans;
+        if let Some((first, rest)) = spans.split_first_mut() {
+            rest.iter().for_each(|span| first.append(span));
+        }
+        spans.truncate(1);
+    }
+
+    /// Completes a pass of a repeating consumer and returns the offset at which the next one starts.
+    pub fn rewind(&mut self, session: SessionId) -> i64 {
+        let Session { evidence, current, .. } = &mut self.sessions[session.0];
+        let pass = std::mem::replace(current, Span::at(evidence.origin));
+        match evidence.passes.iter_mut().rfind(|(earlier, _)| *earlier == pass) {
+            Some((_, times)) => *times += 1,
+            None => evidence.passes.push((pass, 1)),
+        }
+        evidence.origin
+    }
+
+    /// The records of this run that were read so far, including redeliveries.
+    #[must_use]
+    pub fn records_read(&self) -> u64 {
+        self.records_read
+    }
+
+    /// A snapshot of what this thread has sent and read.
+    #[must_use]
+    pub fn evidence(&self, ledgers: &Ledgers, end: ReadEnd) -> Evidence {
+        let snapshot = |session: &Session| {
+            let mut evidence = session.evidence.clone();
+            evidence.spans.push(session.current.clone());
+            if !session.revoked {
+                evidence.end = end;
+            }
+            evidence
+        };
+        Evidence {
+            expiry: Some(self.expiry),
+            sent: ledgers.to_vec(),
+            groups: self.groups.iter().copied().collect(),
+            sessions: self.sessions.iter().map(snapshot).collect(),
+            interrupted: end == ReadEnd::Interrupted && !self.groups.is_empty(),
+        }
+    }
+}

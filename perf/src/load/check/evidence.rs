@@ -1,0 +1,142 @@
+//! What a thread or worker sent and read, in a form that can be stored and merged in any order.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::ledger::SentSequences;
+use super::span::Span;
+use super::verdict::{DataCheckCounts, PartitionCheck, ReadEnd, Scope};
+use crate::load::plan::Expiry;
+
+/// A set of consumers that divide the partitions among them. It has the same value in every thread and worker.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ReaderGroup {
+    /// Reads while the producers run.
+    Tail {
+        /// The group's index.
+        index: usize,
+        /// Whether it starts after the records that were written before the load.
+        skips_prepared: bool,
+    },
+    /// Repeatedly reads the records that were written before the load.
+    Repeat(usize),
+    /// Reads everything after the load.
+    ReadBack,
+}
+
+impl ReaderGroup {
+    fn scope(self) -> Scope {
+        match self {
+            ReaderGroup::Tail { skips_prepared: true, .. } => Scope::AfterPrepared,
+            ReaderGroup::Tail { .. } | ReaderGroup::ReadBack => Scope::All,
+            ReaderGroup::Repeat(_) => Scope::Prepared,
+        }
+    }
+}
+
+/// What one consumer read from one partition between assignment and revocation.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct SessionEvidence {
+    pub(super) group: ReaderGroup,
+    pub(super) partition: u32,
+    /// The offset at which the group began.
+    pub(super) origin: i64,
+    pub(super) spans: Vec<Span>,
+    /// The distinct completed passes of a repeating consumer, and how often each occurred.
+    pub(super) passes: Vec<(Span, u64)>,
+    pub(super) end: ReadEnd,
+}
+
+/// The input of the data check from one or more threads.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Evidence {
+    pub(super) expiry: Option<Expiry>,
+    /// Partition, producer and ledger.
+    pub(super) sent: Vec<(u32, u32, SentSequences)>,
+    pub(super) groups: Vec<ReaderGroup>,
+    pub(super) sessions: Vec<SessionEvidence>,
+    /// Whether some thread may have read more than this evidence shows.
+    pub(super) interrupted: bool,
+}
+
+/// The outcome of the data check.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Verdict {
+    /// The sum over all groups.
+    pub total: DataCheckCounts,
+    /// The records missing from a complete read after the load, if there was one.
+    pub read_back_lost: Option<u64>,
+    /// Whether there were any consumers.
+    pub checked: bool,
+}
+
+/// Ledgers by partition and producer.
+type SentByPartition<'a> = BTreeMap<u32, BTreeMap<u32, &'a SentSequences>>;
+
+impl Evidence {
+    /// Adds the evidence of another thread or worker of the same run.
+    pub fn merge(&mut self, other: Evidence) {
+        self.expiry = self.expiry.or(other.expiry);
+        self.sent.extend(other.sent);
+        self.groups.extend(other.groups);
+        self.groups.sort_unstable();
+        self.groups.dedup();
+        self.sessions.extend(other.sessions);
+        self.interrupted |= other.interrupted;
+    }
+
+    /// Runs the check. `all_slices` says whether the evidence of every thread and worker has been merged.
+    #[must_use]
+    pub fn verdict(&self, all_slices: bool) -> Verdict {
+        let mut sent = SentByPartition::new();
+        for (partition, producer, ledger) in &self.sent {
+            sent.entry(*partition).or_default().insert(*producer, ledger);
+        }
+        let mut sessions: BTreeMap<_, Vec<&SessionEvidence>> = BTreeMap::new();
+        for session in &self.sessions {
+            sent.entry(session.partition).or_default();
+            sessions.entry((session.group, session.partition)).or_default().push(session);
+        }
+        let has_all_reads = all_slices && !self.interrupted;
+        let mut verdict = Verdict { checked: !self.groups.is_empty(), ..Verdict::default() };
+        for group in &self.groups {
+            let mut counts = DataCheckCounts::default();
+            for (partition, sent) in &sent {
+                let sessions = sessions.get(&(*group, *partition)).map_or(&[][..], Vec::as_slice);
+                let check = PartitionCheck {
+                    sent,
+                    scope: group.scope(),
+                    expiry: self.expiry.unwrap_or(Expiry::Never),
+                    origin: sessions.iter().map(|session| session.origin).min().unwrap_or(0),
+                    has_all_reads,
+                };
+                counts.add(&judge_sessions(&check, sessions));
+            }
+            if *group == ReaderGroup::ReadBack && has_all_reads && counts.unchecked == 0 {
+                verdict.read_back_lost = Some(counts.lost);
+            }
+            verdict.total.add(&counts);
+        }
+        verdict
+    }
+}
+
+fn judge_sessions(check: &PartitionCheck<'_>, sessions: &[&SessionEvidence]) -> DataCheckCounts {
+    let spans: Vec<Span> = sessions.iter().flat_map(|session| session.spans.iter().cloned()).collect();
+    if check.scope != Scope::Prepared {
+        // A consumer that resumed at the end of the log read nothing, so it cannot vouch for the offsets before it.
+        let vouches = |session: &SessionEvidence| {
+            check.has_all_reads || session.spans.iter().any(|s| s.start < s.end || s.start == session.origin)
+        };
+        let end = sessions.iter().filter(|session| vouches(session)).map(|session| session.end).max();
+        return check.judge(&spans, end.unwrap_or_default());
+    }
+    // A repeating consumer is expected to stop in the middle of a pass.
+    let mut counts = DataCheckCounts { unchecked: 0, ..check.judge(&spans, ReadEnd::Interrupted) };
+    for (pass, times) in sessions.iter().flat_map(|session| &session.passes) {
+        counts.add_times(&check.judge(std::slice::from_ref(pass), ReadEnd::CaughtUp), *times);
+    }
+    counts
+}

@@ -1,0 +1,31 @@
+//! The data check: every acknowledged record is in the log exactly once, in order and intact.
+//!
+//! A *stream* is the records of one producer in one partition, numbered from 0 by their stamps. A record may be produced
+//! and consumed on different threads or hosts, so no thread can judge alone. Each collects [`Evidence`], and the verdict
+//! is computed from the merged evidence.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `sequence_set` | A set of sequence numbers, stored as ranges |
+//! | `ledger` | The sequences that producers sent |
+//! | `span` | The sequences that a consumer found in a contiguous range of offsets |
+//! | `checker` | Collects spans while consumers read |
+//! | `evidence` | The serialisable, mergeable result of one thread |
+//! | `verdict` | Compares a partition's spans with its ledgers |
+//!
+//! Memory grows with the number of streams, rebalances and gaps, but not with the number of records or commits.
+
+mod checker;
+mod evidence;
+mod ledger;
+mod sequence_set;
+mod span;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+pub use checker::{Checker, SessionId};
+pub use evidence::{Evidence, ReaderGroup, Verdict};
+pub use ledger::{Ledgers, SentSequences};
+pub use sequence_set::SequenceSet;
+pub use verdict::{DataCheckCounts, ReadEnd};

@@ -1,0 +1,178 @@
+//! Compares what one group read from one partition with what was sent to it.
+//!
+//! If the topic's settings enable retention, a consumer that skipped n offsets may miss n records, which count as
+//! expired. Compaction can remove any record, so all gaps in a compacted topic count as expired. Any other gap is a loss,
+//! including one that DeleteRecords made.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::ledger::SentSequences;
+use super::sequence_set::SequenceSet;
+use super::span::{Span, Streams, best_cover, count};
+use crate::load::plan::Expiry;
+
+/// The result of the data check, summed over all consumer groups.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct DataCheckCounts {
+    /// Records of this run that were read, excluding redeliveries.
+    pub read: u64,
+    /// Acknowledged, but deleted by the topic's retention or compaction before being read.
+    pub expired: u64,
+    /// Acknowledged, but never read.
+    pub lost: u64,
+    /// Additional copies of a record at other offsets.
+    pub duplicate: u64,
+    /// Stored after a later record of the same producer and partition.
+    pub reordered: u64,
+    /// Batches with a bad CRC or format, and records of unknown origin in a topic that the run created.
+    pub corrupt: u64,
+    /// Records that could not be verified, because reading ended early or a worker's result is missing.
+    #[serde(default)]
+    pub unchecked: u64,
+    /// Read again at the same offset after a rebalance, which at-least-once delivery allows.
+    #[serde(default)]
+    pub redelivered: u64,
+    /// Records that other clients wrote to an existing topic.
+    #[serde(default)]
+    pub foreign: u64,
+}
+
+impl DataCheckCounts {
+    /// Adds the counts of another partition or group.
+    pub fn add(&mut self, other: &DataCheckCounts) {
+        self.add_times(other, 1);
+    }
+
+    pub(super) fn add_times(&mut self, other: &DataCheckCounts, times: u64) {
+        self.read += other.read * times;
+        self.expired += other.expired * times;
+        self.lost += other.lost * times;
+        self.duplicate += other.duplicate * times;
+        self.reordered += other.reordered * times;
+        self.corrupt += other.corrupt * times;
+        self.unchecked += other.unchecked * times;
+        self.redelivered += other.redelivered * times;
+        self.foreign += other.foreign * times;
+    }
+
+    /// Whether no fault was found. This says nothing about `unchecked` records.
+    #[must_use]
+    pub fn clean(&self) -> bool {
+        self.lost == 0 && self.duplicate == 0 && self.reordered == 0 && self.corrupt == 0
+    }
+}
+
+/// Why consumers stopped reading.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ReadEnd {
+    /// They were stopped, or producers may still be running. Records after their positions are unchecked.
+    #[default]
+    Interrupted,
+    /// All producers finished, but the broker did not deliver the log up to its end.
+    Stalled,
+    /// All producers finished and the consumers reached the end of the log.
+    CaughtUp,
+}
+
+/// The records that a group is expected to read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Scope {
+    #[default]
+    All,
+    Prepared,
+    AfterPrepared,
+}
+
+impl Scope {
+    fn of(self, sent: &SentSequences) -> Range<u64> {
+        match self {
+            Scope::All => 0..sent.next,
+            Scope::Prepared => 0..sent.prepared,
+            Scope::AfterPrepared => sent.prepared..sent.next,
+        }
+    }
+}
+
+/// The expectations for one partition and group.
+pub(super) struct PartitionCheck<'a> {
+    /// By producer.
+    pub(super) sent: &'a BTreeMap<u32, &'a SentSequences>,
+    pub(super) scope: Scope,
+    pub(super) expiry: Expiry,
+    /// The offset at which the group began.
+    pub(super) origin: i64,
+    /// Whether the spans include every read. Otherwise an unknown consumer may have read the offsets between them.
+    pub(super) has_all_reads: bool,
+}
+
+impl PartitionCheck<'_> {
+    pub(super) fn judge(&self, spans: &[Span], end: ReadEnd) -> DataCheckCounts {
+        let cover = best_cover(spans);
+        let mut log = Span::default();
+        cover.iter().for_each(|span| log.append(span));
+        let mut seen = Streams::default();
+        for (producer, sequences) in spans.iter().flat_map(|span| &span.seen) {
+            seen.entry(*producer).or_default().add(sequences);
+        }
+        // A fault counts even if only a redelivery showed it.
+        let worst = |of: fn(&Span) -> u64| spans.iter().map(of).fold(of(&log), u64::max);
+        let duplicate = worst(Span::duplicates);
+        let read = count(&seen) + duplicate;
+        let (missing, unread) = self.missing(&seen, &self.passed(&cover, end));
+        let expired = match self.expiry {
+            Expiry::FromTheStart => missing.min(worst(|span| span.skipped)),
+            Expiry::Superseded if end != ReadEnd::Stalled => missing,
+            Expiry::Superseded | Expiry::Never => 0,
+        };
+        let without_ledger = seen.iter().filter(|(producer, _)| !self.sent.contains_key(producer));
+        DataCheckCounts {
+            read,
+            expired,
+            lost: missing - expired,
+            duplicate,
+            reordered: worst(Span::reordered),
+            corrupt: worst(|span| span.corrupt),
+            unchecked: unread + without_ledger.map(|(_, sequences)| sequences.count()).sum::<u64>(),
+            redelivered: spans.iter().map(|span| span.records).sum::<u64>().saturating_sub(read),
+            foreign: worst(|span| span.foreign),
+        }
+    }
+
+    /// The sequences whose place in the log the consumers are known to have passed.
+    fn passed(&self, cover: &[&Span], end: ReadEnd) -> Streams {
+        let origin = Span::at(self.origin);
+        let cover = [&[&origin], cover].concat();
+        let chains: Vec<_> = cover.chunk_by(|a, b| self.has_all_reads || b.start <= a.end).collect();
+        let mut passed = Streams::default();
+        for (index, chain) in chains.iter().enumerate() {
+            let reaches_end = chains.len() == 1 && end != ReadEnd::Interrupted;
+            for producer in self.sent.keys() {
+                let seen = || chain.iter().filter_map(|span| span.seen.get(producer));
+                let from = if index == 0 { Some(0) } else { seen().map(SequenceSet::start).min() };
+                let to = if reaches_end { Some(u64::MAX) } else { seen().map(SequenceSet::end).max() };
+                if let (Some(from), Some(to)) = (from, to) {
+                    passed.entry(*producer).or_default().insert(from..to);
+                }
+            }
+        }
+        passed
+    }
+
+    /// Counts the acknowledged records that were not read: those that the consumers passed, and the rest.
+    fn missing(&self, seen: &Streams, passed: &Streams) -> (u64, u64) {
+        let none = SequenceSet::default();
+        let (mut missing, mut unread) = (0, 0);
+        for (producer, sent) in self.sent {
+            let absent = sent.unsure.gaps(self.scope.of(sent)).without(seen.get(producer).unwrap_or(&none));
+            let not_passed = absent.without(passed.get(producer).unwrap_or(&none)).count();
+            missing += absent.count() - not_passed;
+            unread += not_passed;
+        }
+        (missing, unread)
+    }
+}

@@ -1,0 +1,109 @@
+//! `ringlog bench` with consumer groups that join and commit.
+
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use perf::load::check::DataCheckCounts;
+use perf::load::client::Client;
+use perf::load::group::requests::MemberIdentity;
+use perf::report::json::RunReport;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use wire::leave_group;
+
+use crate::brokers::ringlog;
+use crate::harness::{Broker, directory, until};
+
+const PROTOCOLS: [&str; 2] = ["classic", "consumer"];
+
+fn start_broker() -> (Broker, String) {
+    let broker = Broker::start_on("0", &["group.initial.rebalance.delay.ms=0"]);
+    let address = broker.addr().to_string();
+    (broker, address)
+}
+
+/// A benchmark with two threads that is killed when the test ends.
+struct Bench(Child);
+
+impl Bench {
+    fn start(address: &str, protocol: &str, out: &Path, arguments: &str) -> Bench {
+        let common =
+            "--rate 200 --warmup 0s --threads 2 --producers 2 --consumers 2 --topics 2 --partitions 2";
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        command
+            .args(format!("bench -b {address} --group-protocol {protocol} {common} {arguments}").split(' '));
+        Bench(command.arg("--out").arg(out).stdout(Stdio::null()).spawn().expect("the binary runs"))
+    }
+
+    fn report(mut self, out: &Path) -> RunReport {
+        self.0.wait().unwrap();
+        perf::report::run::read(out).expect("a report").document
+    }
+}
+
+impl Drop for Bench {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn groups(address: &str, command: &str) -> Vec<Value> {
+    let output: Value =
+        serde_json::from_str(&ringlog(address, &format!("group {command} --format json"), "")).unwrap();
+    output["groups"].as_array().expect("a list of groups").clone()
+}
+
+/// The sum of a group's committed offsets.
+fn committed(group: &Value) -> u64 {
+    group["partitions"].as_array().unwrap().iter().filter_map(|row| row["committed_offset"].as_u64()).sum()
+}
+
+fn evict_members(address: &str, group: &Value) {
+    let mut client = Client::connect(address, &Default::default()).unwrap();
+    for member in group["members"].as_array().unwrap() {
+        let mut identity = MemberIdentity::new(group["group"].as_str().unwrap().to_owned());
+        identity.member_id = member["id"].as_str().unwrap().to_owned();
+        client.call::<_, leave_group::Response<'_>>(&identity.leave()).unwrap();
+    }
+}
+
+#[test]
+fn each_group_reads_every_record_and_is_deleted() {
+    let dir = directory();
+    let (_broker, address) = start_broker();
+    for protocol in PROTOCOLS {
+        let out = dir.path().join(protocol);
+        let check = Bench::start(&address, protocol, &out, "--groups 2 --duration 500ms").report(&out).check;
+        let expected = DataCheckCounts { read: 2 * check.sent, ..DataCheckCounts::default() };
+        assert_eq!(DataCheckCounts { redelivered: 0, ..check.found }, expected, "{protocol}");
+        assert!(check.sent > 0 && groups(&address, "list").is_empty(), "{protocol}");
+    }
+}
+
+#[test]
+fn evicted_members_rejoin_and_their_redeliveries_are_not_duplicates() {
+    let dir = directory();
+    let (_broker, address) = start_broker();
+    for protocol in PROTOCOLS {
+        let out = dir.path().join(protocol);
+        let bench =
+            Bench::start(&address, protocol, &out, "--topic load --duration 10m --commit-interval 0s");
+        until("the group exists", || !groups(&address, "list").is_empty());
+        let group = || groups(&address, "describe load*").remove(0);
+        until("the group commits", || committed(&group()) > 50);
+        evict_members(&address, &group());
+        let before = committed(&group());
+        until("the group commits again", || committed(&group()) > before + 100);
+        kill_process(Pid::from_child(&bench.0), Signal::INT).unwrap();
+
+        let report = bench.report(&out);
+        let (found, measured) = (report.check.found, report.consumer_groups.expect("group figures"));
+        assert!(found.clean() && found.redelivered > 0, "{protocol}: {found:?}");
+        assert!(
+            measured.rebalance_pause_us.is_some() && measured.commits > 0 && measured.lag_records.is_some(),
+            "{measured:?}"
+        );
+        assert!(groups(&address, "list").is_empty(), "{protocol}");
+    }
+}
