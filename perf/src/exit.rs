@@ -76,6 +76,14 @@ impl PreconditionError {
     }
 }
 
+/// A preparatory run failed, and the command exits with that run's code.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct RunFailed {
+    pub(crate) message: String,
+    pub(crate) code: u8,
+}
+
 /// An error and its causes in one sentence. A cause that is part of what was said already is not said again.
 #[must_use]
 pub fn sentence(error: &anyhow::Error) -> String {
@@ -102,6 +110,9 @@ pub fn code(error: &anyhow::Error) -> u8 {
         }
         if cause.is::<disk::DiskCheckError>() || cause.is::<PreconditionError>() {
             return PRECONDITION;
+        }
+        if let Some(run) = cause.downcast_ref::<RunFailed>() {
+            return run.code;
         }
         if let Some(refusal) = cause.downcast_ref::<CompareError>() {
             return match refusal {
@@ -135,8 +146,14 @@ pub fn of_load(error: &LoadError) -> u8 {
     match error {
         LoadError::Plan(_) => USAGE,
         LoadError::Client(e) => of_client(e),
-        LoadError::Socket(_) | LoadError::Silent | LoadError::Uncommitted => CONNECTION,
+        LoadError::Socket(_)
+        | LoadError::Silent
+        | LoadError::Uncommitted
+        | LoadError::Workers(_)
+        | LoadError::Reported { is_connection: true, .. } => CONNECTION,
+        LoadError::Io(e) if e.kind() == std::io::ErrorKind::StorageFull => PRECONDITION,
         LoadError::Io(_)
+        | LoadError::Reported { .. }
         | LoadError::Decode(_)
         | LoadError::Fetch { .. }
         | LoadError::Transaction { .. }
@@ -176,7 +193,7 @@ mod tests {
             address: "h:1".to_string(),
             source: io::ErrorKind::ConnectionRefused.into(),
         };
-        let refusal = disk::DiskCheckError::TooLittleRoom { dir: PathBuf::new(), needed: 1, free: 0 };
+        let refusal = disk::DiskCheckError::InMemory { dir: PathBuf::new() };
         let not_ready = child::BrokerStartError { code: Some(3), said: "the port is taken".to_string() };
         let cases: [(anyhow::Error, u8); 7] = [
             (anyhow!("anything"), FAILED),

@@ -17,7 +17,8 @@
 //! | `default_dirs` | Default directories for reports, data and noise floors |
 //! | `process` | Signalling and waiting for child processes |
 //! | `scratch` | Temporary data directories and their cleanup |
-//! | [`stop`] | Ctrl-C and SIGTERM handling |
+//! | `stdio` | `println!` and related macros that tolerate a closed terminal |
+//! | [`stop`] | Ctrl-C, SIGTERM and SIGHUP handling |
 //! | [`text`] | Decoding of UTF-8 and UTF-16 input |
 //!
 //! This crate is a client: it runs brokers as separate processes and talks to them through the Kafka protocol and the
@@ -25,6 +26,11 @@
 //! commands in `tools` reuse its Kafka client.
 //!
 //! The `sample-reports` feature adds synthetic reports for tests and the `sample_report` example.
+
+// Declared first so that its macros apply to all other modules. Unit tests keep the standard macros, which are captured.
+#[cfg(not(test))]
+#[macro_use]
+mod stdio;
 
 pub mod address;
 pub mod admin;

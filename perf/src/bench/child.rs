@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal};
+use rustix::thread::{sched_getaffinity, sched_setaffinity};
 
 use crate::load::cpus::cpus_of;
 use crate::process::{end_within, last_words, signal};
@@ -160,6 +161,16 @@ impl BrokerProcess {
             Some((core, u32::try_from(cpu).ok()?))
         };
         threads.filter_map(core).collect::<BTreeMap<_, _>>().into_values().collect()
+    }
+
+    /// Lets the kernel move the broker's threads among the CPUs of this process.
+    pub(super) fn unpin(&self) {
+        let Ok(usable) = sched_getaffinity(None) else { return };
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid())).into_iter().flatten().flatten();
+        for thread in threads.filter_map(|thread| Pid::from_raw(thread.file_name().to_str()?.parse().ok()?)) {
+            // Fails for threads that have exited and for io_uring workers.
+            let _ = sched_setaffinity(Some(thread), &usable);
+        }
     }
 
     /// Ends it at once, as a crash does.

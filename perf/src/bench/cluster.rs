@@ -12,7 +12,7 @@ use super::target::Target;
 use crate::exit::{UsageError, sentence};
 use crate::load::client::Client;
 use crate::load::plan::Plan;
-use crate::load::setup::view_topic;
+use crate::load::provision::await_leaders;
 use crate::load::{Phase, Progress};
 use crate::report::cluster::{Cluster, KilledBroker};
 use crate::report::data::BrokerFacts;
@@ -36,6 +36,9 @@ pub(super) fn check(settled: &ResolvedLoad, args: &BenchArgs) -> Result<(), Usag
         ),
         () if nodes > 1 && !args.brokers.is_empty() => {
             refuse("--nodes starts local brokers and --brokers selects running ones; use only one of them")
+        }
+        () if plan.existing_topic && args.brokers.is_empty() => {
+            refuse("--existing-topic needs --brokers: a local broker starts without topics")
         }
         () if plan.transaction.is_some() && args.null => {
             refuse("the null broker does not support transactions; drop --transactional")
@@ -89,23 +92,13 @@ pub(super) fn settings(nodes: usize) -> anyhow::Result<Vec<Vec<String>>> {
     Ok((1..).zip(&places).map(of).collect())
 }
 
-/// The CPU of each broker: those that the generator does not need, in turn.
-pub(super) fn cpus(nodes: usize, usable: &[usize], generator: Option<usize>) -> Vec<usize> {
-    let first = usable.first().copied().unwrap_or(0);
-    let others: Vec<usize> = usable.iter().copied().filter(|cpu| Some(*cpu) != generator).collect();
-    match &others[..] {
-        _ if nodes == 1 => vec![first],
-        [] => vec![first; nodes],
-        others => others.iter().copied().cycle().take(nodes).collect(),
-    }
-}
-
 /// What a report says of several brokers; `None` of one.
 pub(super) fn facts(settled: &ResolvedLoad, broker: &BrokerFacts, cpus_of_all: u32) -> Option<Cluster> {
-    let generator = settled.plan.core.and_then(|cpu| u32::try_from(cpu).ok());
-    let pinned: BTreeSet<u32> = broker.cores.iter().copied().chain(generator).collect();
+    let generator = &settled.plan.cpus;
+    let pinned: BTreeSet<u32> =
+        broker.cores.iter().copied().chain(generator.iter().map(|cpu| *cpu as u32)).collect();
     // Without a CPU of its own the generator may be on any.
-    let cpus = if generator.is_some() { pinned.len() as u32 } else { cpus_of_all };
+    let cpus = if generator.is_empty() { cpus_of_all } else { pinned.len() as u32 };
     let replicas = u32::from(settled.plan.replication.unsigned_abs());
     let brokers = settled.nodes as u32;
     (brokers > 1).then_some(Cluster { brokers, replicas, cpus, replication: None })
@@ -133,8 +126,7 @@ impl Killer<'_> {
 
     fn kill(&self, target: &mut Target, elapsed: Duration) -> anyhow::Result<KilledBroker> {
         let mut client = Client::connect_any(&self.plan.brokers, &self.plan.access)?;
-        let view =
-            view_topic(&mut client, &self.plan.topic)?.context("a partition is already without a leader")?;
+        let view = await_leaders(&mut client, self.plan)?;
         let (node, led) = leads_most(&view.leaders).context("the topic has no partitions")?;
         target.kill(node)?;
         Ok(KilledBroker { node, led, after_s: elapsed.as_secs_f64() })
@@ -197,14 +189,6 @@ mod tests {
                 "{sets:?}"
             );
         }
-    }
-
-    #[test]
-    fn the_generator_keeps_its_cpu() {
-        assert_eq!(cpus(3, &[0, 1], Some(1)), [0, 0, 0]);
-        assert_eq!(cpus(3, &[0, 1, 2, 3], Some(1)), [0, 2, 3]);
-        assert_eq!(cpus(3, &[4], Some(4)), [4, 4, 4]);
-        assert_eq!(cpus(1, &[0, 1], Some(0)), [0], "as ever");
     }
 
     #[test]

@@ -1,55 +1,51 @@
-//! How much a run writes, and whether it fits: decided before anything starts.
+//! Keeps a local broker from filling the disk.
+//!
+//! How much a run writes depends on the broker's speed, compression and retention. Only sizes that the user states are
+//! checked in advance; otherwise, free space is watched during the run.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{statfs, statvfs};
 
+use super::BenchArgs;
 use super::quantity::Bytes;
-use crate::load::CALIBRATION;
+use super::resolve::ResolvedLoad;
 use crate::load::plan::{Pace, Plan};
+use crate::report::{terminal, units};
 
-/// Left free whatever happens: a full disk hurts more than this run.
+/// The default of `--min-free`. It covers what a fast disk writes between two checks and while the run stops.
 pub const MARGIN_BYTES: u64 = 2 << 30;
 
-/// Journals, indexes and allocated tails of segments beside the records themselves.
-pub const OVERHEAD_BYTES: u64 = 1 << 30;
-
-/// The most that a closed loop is expected to write in a second; it stops when the sum is reached.
-pub const CLOSED_LOOP_BYTES_PER_S: u64 = 1 << 30;
-
-/// Kafka's defaults, in bytes and milliseconds.
-const SEGMENT_BYTES: f64 = (1u64 << 30) as f64;
-const RETENTION_CHECK_MS: f64 = 300_000.0;
-const DELETE_DELAY_MS: f64 = 60_000.0;
-
-/// File systems in memory: a disk figure from them means nothing. From linux/magic.h.
+/// tmpfs and ramfs, from linux/magic.h.
 const MEMORY_FILE_SYSTEMS: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 
-/// Why a run does not start. One sentence with the way out.
+/// Why a run cannot start on a disk.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DiskCheckError {
-    /// Not enough room.
+    /// Not enough free space.
     #[error(
-        "the run may write {:.1} GiB, but {} has {:.1} GiB free and {} must remain free; shorten it with \
-         --duration, lower --rate, cap it with --bytes, bound it with --topic-config retention.bytes=N, \
-         or choose another disk with --data",
-        gib(*needed), dir.display(), gib(*free), Bytes(MARGIN_BYTES)
+        "{} has {:.1} GiB free, but the run needs {:.1} GiB, including {} that must remain free; free some \
+         space, write less data, or choose another disk with --data",
+        dir.display(), gib(*free), gib(needed.saturating_add(*reserve)), Bytes(*reserve)
     )]
-    TooLittleRoom {
-        /// Where the data would go.
+    InsufficientSpace {
+        /// The data directory.
         dir: PathBuf,
-        /// What the run writes at most.
+        /// Bytes that the run is to write.
         needed: u64,
-        /// What is free.
+        /// Bytes that are free.
         free: u64,
+        /// Bytes that must remain free.
+        reserve: u64,
     },
-    /// The directory lies in memory.
+    /// The directory is not on a disk.
     #[error(
         "{} is in memory (tmpfs), where flushes have no effect; choose a directory on a disk with --data",
         dir.display()
     )]
     InMemory {
-        /// Where the data would go.
+        /// The data directory.
         dir: PathBuf,
     },
 }
@@ -58,119 +54,112 @@ fn gib(bytes: u64) -> f64 {
     bytes as f64 / (1u64 << 30) as f64
 }
 
-/// The most bytes of keys and values that the load of a plan sends.
-#[must_use]
-pub fn planned_bytes(plan: &Plan) -> u64 {
-    if !plan.mode.produces() {
-        return 0;
-    }
-    let seconds = (plan.warm_up + plan.duration).as_secs_f64();
-    match plan.pace {
-        // Poisson arrivals scatter around the mean; 2 % is many deviations for any run worth running.
-        Pace::Open { records_per_s, .. } => {
-            let first = plan.stages.first().map_or(records_per_s, |stage| stage.records_per_s);
-            let records = plan.warm_up.as_secs_f64() * first + plan.duration.as_secs_f64() * records_per_s;
-            (records * plan.record_bytes_mean() * 1.02) as u64
-        }
-        Pace::OfMax { share, .. } => (seconds * share * CLOSED_LOOP_BYTES_PER_S as f64) as u64,
-        Pace::Closed => (seconds * CLOSED_LOOP_BYTES_PER_S as f64) as u64,
-    }
-}
-
-/// The most that a plan has on disk at any moment. Settings of our broker are in `sets`, `name=value` each.
-#[must_use]
-pub fn disk_bytes(plan: &Plan, sets: &[String]) -> u64 {
-    let before = match plan.pace {
-        Pace::OfMax { .. } => (CALIBRATION.as_secs_f64() * CLOSED_LOOP_BYTES_PER_S as f64) as u64,
-        Pace::Open { .. } | Pace::Closed => 0,
-    };
-    let load = if plan.mode.produces() { plan.bytes_max } else { 0 };
-    let written = load.saturating_add(plan.preload_bytes).saturating_add(before);
-    let framing = 1.0 + 20.0 / plan.record_bytes_mean();
-    let records = (written as f64 * framing) as u64;
-    records.min(retained_bytes(plan, sets)).saturating_add(OVERHEAD_BYTES)
-}
-
-/// The most that retention by size leaves there: what it keeps, the segment that is being written, and what comes until it
-/// looks again and the files are gone.
-fn retained_bytes(plan: &Plan, sets: &[String]) -> u64 {
-    let topic =
-        |name: &str| plan.topic_configs.iter().find(|(n, _)| n == name).and_then(|(_, v)| v.parse().ok());
-    let set = |name: &str| {
-        let value = |set: &String| set.split_once('=').filter(|(n, _)| *n == name)?.1.parse::<f64>().ok();
-        sets.iter().rev().find_map(value)
-    };
-    let Some(kept) = topic("retention.bytes").filter(|bytes: &f64| *bytes >= 0.0) else { return u64::MAX };
-    let segment = topic("segment.bytes").or(set("log.segment.bytes")).unwrap_or(SEGMENT_BYTES);
-    let check_ms = set("log.retention.check.interval.ms").unwrap_or(RETENTION_CHECK_MS);
-    let delete_ms =
-        topic("file.delete.delay.ms").or(set("log.segment.delete.delay.ms")).unwrap_or(DELETE_DELAY_MS);
-    let bytes_per_s = match plan.pace {
-        Pace::Open { records_per_s, .. } => {
-            let rates = plan.stages.iter().map(|stage| stage.records_per_s);
-            rates.fold(records_per_s, f64::max) * plan.record_bytes_mean()
-        }
-        Pace::OfMax { .. } | Pace::Closed => CLOSED_LOOP_BYTES_PER_S as f64,
-    };
-    let late = bytes_per_s * (check_ms + delete_ms) / 1e3;
-    (plan.partitions as f64 * (kept + 2.0 * segment) + late) as u64
-}
-
-/// Whether `needed` bytes fit beside the margin.
-pub fn fits(dir: &Path, needed: u64, free: u64) -> Result<(), DiskCheckError> {
-    if needed > free.saturating_sub(MARGIN_BYTES) {
-        return Err(DiskCheckError::TooLittleRoom { dir: dir.to_path_buf(), needed, free });
-    }
-    Ok(())
-}
-
-/// Checks the file system below `dir`, which exists.
+/// Checks that the existing directory `dir` is on a disk with space for `needed` bytes.
 pub fn check(dir: &Path, needed: u64) -> anyhow::Result<()> {
-    if MEMORY_FILE_SYSTEMS.contains(&(statfs(dir)?.f_type as u64)) {
-        return Err(DiskCheckError::InMemory { dir: dir.to_path_buf() }.into());
+    SpaceGuard { dir, reserve: MARGIN_BYTES }.require(needed).map(drop)
+}
+
+/// The free space that must remain in a directory.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SpaceGuard<'a> {
+    dir: &'a Path,
+    reserve: u64,
+}
+
+impl SpaceGuard<'_> {
+    pub(super) fn of(args: &BenchArgs) -> SpaceGuard<'_> {
+        SpaceGuard { dir: &args.data, reserve: args.min_free.map_or(MARGIN_BYTES, |bytes| bytes.0) }
     }
-    let stat = statvfs(dir)?;
-    fits(dir, needed, stat.f_bavail.saturating_mul(stat.f_frsize))?;
-    Ok(())
+
+    /// Refuses a `--preload` or `--bytes` that does not fit, and warns if a fixed rate is likely to fill the disk.
+    pub(super) fn admit(self, args: &BenchArgs, settled: &ResolvedLoad) -> anyhow::Result<()> {
+        let plan = &settled.plan;
+        if limits_retention(plan, &args.set) {
+            return self.require(0).map(drop);
+        }
+        let budget = args.knobs.bytes.filter(|_| plan.mode.produces()).map_or(0, |bytes| bytes.0);
+        let spare =
+            self.require(plan.preload_bytes.saturating_add(budget).saturating_mul(settled.copies()))?;
+        if let Pace::Open { records_per_s, .. } = plan.pace
+            && plan.mode.produces()
+            && plan.bytes_max == u64::MAX
+        {
+            let seconds = spare as f64 / (records_per_s * plan.record_bytes_mean() * settled.copies() as f64);
+            if seconds < (plan.warm_up + plan.duration).as_secs_f64() {
+                terminal::note(&format!(
+                    "warning the run may stop for lack of disk space after about {}; bound its data with \
+                     --topic-config retention.bytes=N",
+                    units::about(seconds)
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The reason to stop the run, if free space has fallen below the reserve.
+    pub(super) fn shortage(self) -> Option<io::Error> {
+        self.free().ok().filter(|free| *free < self.reserve)?;
+        let message = format!(
+            "the run stopped early because {} has less than {} free (--min-free); use --topic-config \
+             retention.bytes=N, a shorter --duration, or another disk with --data",
+            self.dir.display(),
+            units::bytes(self.reserve)
+        );
+        Some(io::Error::new(io::ErrorKind::StorageFull, message))
+    }
+
+    /// Returns the bytes that are available beyond `needed` and the reserve.
+    fn require(self, needed: u64) -> anyhow::Result<u64> {
+        let (dir, reserve) = (self.dir.to_path_buf(), self.reserve);
+        if MEMORY_FILE_SYSTEMS.contains(&(statfs(&dir)?.f_type as u64)) {
+            return Err(DiskCheckError::InMemory { dir }.into());
+        }
+        let free = self.free()?;
+        let spare = free.checked_sub(needed.saturating_add(reserve));
+        Ok(spare.ok_or(DiskCheckError::InsufficientSpace { dir, needed, free, reserve })?)
+    }
+
+    fn free(self) -> io::Result<u64> {
+        let stat = statvfs(self.dir)?;
+        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    }
+}
+
+/// Whether topic or broker settings may delete records during the run.
+fn limits_retention(plan: &Plan, sets: &[String]) -> bool {
+    let of_topic = plan.topic_configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let of_broker = sets.iter().filter_map(|set| set.strip_prefix("log.")?.split_once('='));
+    of_topic.chain(of_broker).any(|(name, value)| match name {
+        "retention.bytes" | "retention.ms" | "retention.minutes" | "retention.hours" => value != "-1",
+        "cleanup.policy" => value.contains("compact"),
+        _ => false,
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bench::{resolve, workload};
+
+    fn is_admitted(flags: &str) -> bool {
+        let knobs = workload::parse(flags).unwrap();
+        let settled = resolve::settle(&knobs, &Default::default(), String::new());
+        let args = BenchArgs { knobs, ..BenchArgs::default() };
+        SpaceGuard { dir: Path::new(env!("CARGO_MANIFEST_DIR")), reserve: 0 }.admit(&args, &settled).is_ok()
+    }
 
     #[test]
-    fn a_run_that_cannot_fit_is_refused_in_one_sentence_with_the_way_out() {
-        let dir = Path::new("perf/data");
-        assert_eq!(fits(dir, 10 << 30, 13 << 30), Ok(()));
-        let refusal = fits(dir, 12 << 30, 13 << 30).expect_err("no room for the margin");
-        let text = refusal.to_string();
-        assert!(
-            text.contains("12.0 GiB") && text.contains("13.0 GiB free") && text.contains("--duration"),
-            "{text}"
-        );
-        assert!(!text.contains('\n'));
-        assert!(fits(dir, u64::MAX, u64::MAX).is_err(), "no overflow");
+    fn only_a_stated_size_that_does_not_fit_is_refused() {
+        assert!(is_admitted("depth = 5\nnodes = 3\nduration = '24h'"));
+        assert!(is_admitted("rate = 1000000\nduration = '24h'"));
+        assert!(!is_admitted("preload = '900000GiB'"));
+        assert!(!is_admitted("bytes = '900000GiB'\ntopic-config = { 'retention.ms' = -1 }"));
+        assert!(is_admitted("bytes = '900000GiB'\ntopic-config = { 'retention.ms' = 60000 }"));
     }
 
     #[test]
     fn memory_is_not_a_disk() {
         let refusal = check(Path::new("/dev/shm"), 1).expect_err("tmpfs");
         assert!(refusal.to_string().contains("in memory"), "{refusal}");
-    }
-
-    #[test]
-    fn retention_bounds_what_a_run_has_on_disk_if_it_is_soon_enough() {
-        let plan = |more: &str| {
-            let text = format!("mode = 'produce'\nrate = 100000\nduration = '600s'\npartitions = 4\n{more}");
-            let knobs = crate::bench::workload::parse(&text).expect("a workload");
-            crate::bench::resolve::settle(&Default::default(), &knobs, String::new()).plan
-        };
-        let free = disk_bytes(&plan(""), &[]);
-        assert!(free > 60 << 30, "600 s at 100 MB/s: {free}");
-        let kept = "[topic-config]\n'retention.bytes' = 100000000\n'segment.bytes' = 50000000\n'file.delete.delay.ms' = 1000";
-        let soon = ["log.retention.check.interval.ms=1000".to_string()];
-        let bounded = disk_bytes(&plan(kept), &soon);
-        assert!((1 << 30..3 << 30).contains(&bounded), "4 x 200 MB and 2 s' worth: {bounded}");
-        assert!(disk_bytes(&plan(kept), &[]) > 30 << 30, "a check every 5 minutes lets much pile up");
     }
 }

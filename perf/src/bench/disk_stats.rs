@@ -4,6 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use serde::{Deserialize, Serialize};
+
 use crate::report::data::{INTERVALS_MAX, interval_length};
 use crate::report::disk::{DiskInterval, DiskUse, DiskWork};
 use crate::report::machine;
@@ -15,7 +17,7 @@ const SECTOR_BYTES: u64 = 512;
 const EARLY: Duration = Duration::from_millis(120);
 
 /// A disk that is watched, and the processes whose bytes are told apart.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct MonitoredDisk {
     stat: PathBuf,
     name: String,
@@ -31,7 +33,8 @@ struct DiskSnapshot {
 }
 
 /// `/sys/block/*/stat`, from linux/Documentation/block/stat.rst; times in milliseconds.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 struct Counters {
     reads: u64,
     read_sectors: u64,
@@ -47,13 +50,46 @@ struct Counters {
 }
 
 /// A window under way.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct DiskSampler {
     device: MonitoredDisk,
     start: DiskSnapshot,
     last: DiskSnapshot,
     length: Duration,
     intervals: Vec<DiskInterval>,
+}
+
+/// Cumulative counters of a disk and one process, as a broker serves them at `/host`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct DiskCounters {
+    device: String,
+    counters: Counters,
+    process_read_bytes: Option<u64>,
+    process_written_bytes: Option<u64>,
+}
+
+impl DiskCounters {
+    /// `None` if `data` is not on a block device.
+    pub(super) fn of_this_process(data: &Path) -> Option<DiskCounters> {
+        let disk = MonitoredDisk::below(data, vec![std::process::id()])?;
+        let DiskSnapshot { counters, io, .. } = disk.look()?;
+        let (process_read_bytes, process_written_bytes) = io.unzip();
+        Some(DiskCounters { device: disk.name, counters, process_read_bytes, process_written_bytes })
+    }
+
+    /// The activity since `start`, which was read `elapsed` earlier.
+    pub(super) fn since(&self, start: &DiskCounters, elapsed: Duration) -> DiskUse {
+        let change = |of: fn(&DiskCounters) -> Option<u64>| of(self)?.checked_sub(of(start)?);
+        DiskUse {
+            device: self.device.clone(),
+            window_s: elapsed.as_secs_f64(),
+            total: work(&start.counters, &self.counters, elapsed),
+            broker_read_bytes: change(|c| c.process_read_bytes),
+            broker_written_bytes: change(|c| c.process_written_bytes),
+            write_amplification: None,
+            intervals: Vec::new(),
+        }
+    }
 }
 
 impl MonitoredDisk {

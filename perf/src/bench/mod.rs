@@ -10,7 +10,7 @@
 //! | `omb`, `properties` | OpenMessaging Benchmark workload and driver files |
 //! | `quantity` | Parsing of durations, sizes and other option values |
 //! | `resolve` | Merges flags, workload file and defaults into a plan |
-//! | `disk` | Estimates how much a run writes and checks free space |
+//! | `disk` | Checks free space before and during a run |
 //! | `disk_stats` | Samples the kernel's disk counters |
 //! | `target` | The broker under test: local, null or external |
 //! | `child` | Starts and stops a local broker |
@@ -18,7 +18,14 @@
 //! | `replication` | Single-replica baseline runs that show the cost of replication |
 //! | `cpu_stats` | CPU steal time and CPU use by other processes |
 //! | `profile` | Profiles the broker with Linux `perf` |
-//! | `watch` | Progress line and resource sampling during a run |
+//! | `watch` | Samples the resource use of brokers on this machine |
+//! | `remote` | Settings and resource use of external brokers |
+//! | `cpu_claims` | Chooses CPUs that no other benchmark uses |
+//! | `progress`, `live_metrics` | The progress line and the Prometheus endpoint |
+//! | `measurement` | Runs one load, observes it and writes interim reports |
+//! | `assemble` | Builds final, interim and merged reports |
+//! | `distributed`, `ssh_worker`, `merge` | Load from several hosts, and `report merge` |
+//! | `first_run` | The summary of `ringlog` without arguments |
 //! | `stages` | Per-stage latency from the broker's admin endpoint |
 //! | `broker_events` | Times of segment rolls, checkpoints and other background work |
 //! | `outcome` | Converts measurements into report sections |
@@ -35,28 +42,37 @@
 //! | `self_check` | `bench self-check`: verifies latency measurement by pausing a broker |
 //!
 //! Invariants:
-//! - A run starts only if its planned data fits on the disk.
-//! - An interrupted run still writes a report, marked as partial.
+//! - A run stops before a local broker fills the disk.
+//! - An interrupted run still writes a report, marked as partial. A killed run leaves its last interim report.
 //! - A local broker's data is deleted afterwards, even on failure, unless `--keep-data` is given.
 
+mod assemble;
 mod broker_events;
 pub(crate) mod builtin;
 pub mod child;
 mod cluster;
+mod cpu_claims;
 mod cpu_stats;
-mod describe;
+pub(crate) mod describe;
 pub mod disk;
 mod disk_stats;
+pub mod distributed;
+mod first_run;
 pub mod floors;
 pub mod limit;
+mod live_metrics;
 pub mod load_options;
+mod measurement;
+pub mod merge;
 pub mod noise;
 pub mod omb;
 mod outcome;
 pub mod pairs;
 mod profile;
+mod progress;
 mod properties;
 pub mod quantity;
+pub mod remote;
 mod replication;
 pub mod resolve;
 mod run;
@@ -66,6 +82,7 @@ mod series;
 mod session;
 mod side;
 pub mod slo;
+mod ssh_worker;
 mod stages;
 pub mod sweep;
 mod target;
@@ -73,6 +90,7 @@ mod watch;
 pub mod workload;
 
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, FromArgMatches};
@@ -81,7 +99,7 @@ use crate::default_dirs;
 use crate::security::SecurityArgs;
 use crate::versus::{self, VersusArgs};
 
-pub use run::run;
+pub use run::{run, run_default};
 pub(crate) use run_floors::generator_ceiling;
 pub use side::BrokerSettingChecks;
 
@@ -120,6 +138,9 @@ pub enum BenchCommand {
     Versus(Box<VersusArgs>),
     /// Verify latency measurement by pausing a broker for a known time
     SelfCheck(self_check::SelfCheckArgs),
+    /// Run a worker that --hosts controls through standard input and output
+    #[command(hide = true)]
+    SshWorker,
 }
 
 impl Bench {
@@ -151,6 +172,7 @@ pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
         Some(BenchCommand::Floors(args)) => floors::run(args),
         Some(BenchCommand::Versus(args)) => versus::run(args),
         Some(BenchCommand::SelfCheck(args)) => self_check::run(args),
+        Some(BenchCommand::SshWorker) => ssh_worker::run(),
         Some(BenchCommand::Null(args)) => run(&BenchArgs { null: true, ..(**args).clone() }),
     }
 }
@@ -202,6 +224,12 @@ pub struct BenchArgs {
     /// Print report.json instead of the table
     #[arg(long, help_heading = "Output")]
     pub json: bool,
+    /// Save an interim report this often, so that a killed run leaves results; 0s disables it [default: 10s]
+    #[arg(long, value_name = "TIME", help_heading = "Output")]
+    pub report_interval: Option<quantity::DurationArg>,
+    /// Serve live figures for Prometheus at /metrics; a port alone listens on 127.0.0.1
+    #[arg(long, value_name = "[HOST:]PORT", value_parser = live_metrics::listen_address, help_heading = "Output")]
+    pub metrics_listen: Option<SocketAddr>,
     /// Directory for the local broker's temporary data; must be on a real disk [default: ~/.local/share/ringlog/data,
     /// or perf/data in a checkout]
     #[arg(long, value_name = "DIR", default_value_os_t = default_dirs::data(), hide_default_value = true, help_heading = "Local broker")]
@@ -209,7 +237,10 @@ pub struct BenchArgs {
     /// Keep the local broker's data after the run
     #[arg(long, help_heading = "Local broker")]
     pub keep_data: bool,
-    /// CPUs for the local broker [default: the first available CPU]
+    /// Stop the run when the local broker's disk has less free space than this [default: 2GiB]
+    #[arg(long, value_name = "SIZE", conflicts_with_all = ["brokers", "null"], help_heading = "Local broker")]
+    pub min_free: Option<quantity::Bytes>,
+    /// CPUs for the local broker [default: the first CPU that no other benchmark uses]
     #[arg(long, value_name = "LIST", help_heading = "Local broker")]
     pub broker_cores: Option<String>,
     /// Run this ringlog binary as the broker; the current binary still generates the load
@@ -218,7 +249,7 @@ pub struct BenchArgs {
     /// Setting for the local broker; may be repeated
     #[arg(long, value_name = "NAME=VALUE", help_heading = "Local broker")]
     pub set: Vec<String>,
-    /// CPU for the load generator [default: the second available CPU]
+    /// CPU for the load generator's first thread [default: a CPU that no local broker or other benchmark uses]
     #[arg(long, value_name = "CPU", help_heading = "Generator")]
     pub load_core: Option<usize>,
     /// Do not pin the load generator, and let the local broker choose its CPUs
@@ -227,4 +258,10 @@ pub struct BenchArgs {
     /// Skip the final verification read in --mode produce and after a leader change
     #[arg(long, help_heading = "Generator")]
     pub no_read_back: bool,
+    /// Options for observing external brokers.
+    #[command(flatten)]
+    pub remote: remote::RemoteArgs,
+    /// Options for generating load from several hosts.
+    #[command(flatten)]
+    pub distributed: distributed::DistributedArgs,
 }

@@ -75,14 +75,18 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
     }
     compare::check_metrics(&args.metric)?;
     let sides = sides(args, known)?;
-    let loads = [sides[0].of(&args.bench, known)?, sides[1].of(&args.bench, known)?];
+    let mut loads = [sides[0].of(&args.bench, known)?, sides[1].of(&args.bench, known)?];
+    // Idempotence is the default only for external brokers, but both sides must run the same load.
+    let external = loads.iter().any(|load| !load.brokers.is_empty());
+    loads.iter_mut().for_each(|load| load.knobs.prefer_idempotence = external);
     let hardware_id = machine::fingerprint(&args.bench.data).hardware_id;
     let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &hardware_id);
     let out = folder::create(args.bench.out.as_deref(), &format!("compare-{run_id}"))?;
     let dirs = ["a", "b"].map(|side| out.join(side));
-    let open =
-        |side: usize| BenchSession::open(&BenchArgs { out: Some(dirs[side].clone()), ..loads[side].clone() });
-    let mut sessions = [open(0)?, open(1)?];
+    let side_args = |side: usize| BenchArgs { out: Some(dirs[side].clone()), ..loads[side].clone() };
+    let first = BenchSession::open(&side_args(0))?;
+    let second = first.open_alternate(side_args(1))?;
+    let mut sessions = [first, second];
     let mut seconds = 0.0;
     for (session, load) in sessions.iter().zip(&loads) {
         let plan = session.settle(&load.knobs, None)?.plan;

@@ -6,8 +6,6 @@
 
 use std::time::Duration;
 
-use anyhow::Context;
-
 use super::load_options::LoadOptions;
 use super::quantity::DurationArg;
 use super::resolve::ResolvedLoad;
@@ -56,10 +54,14 @@ impl SingleReplicaBaseline {
         self.taken += 1;
         let name = format!("one-replica-{}", self.taken);
         terminal::note(&format!("run     baseline with one replica ({} of 2)", self.taken));
-        let settled = session.settle(&self.knobs, Some(self.taken))?;
-        let (run, outcome) = session.measure(settled, format!("{}-{name}", session.run_id()))?;
+        let mut settled = session.settle(&self.knobs, Some(self.taken))?;
+        for (name, value) in &mut settled.plan.topic_configs {
+            if name == "min.insync.replicas" {
+                *value = "1".to_string();
+            }
+        }
+        let (run, outcome) = session.measure(&self.knobs, settled, Some(&name))?;
         let dir = session.out().join(&name);
-        run.write(&dir).with_context(|| format!("cannot write the report to {}", dir.display()))?;
         if run.document.verdict == Verdict::DataCheckFailed {
             self.broken = Some(dir.display().to_string());
         }

@@ -42,20 +42,25 @@ pub(super) enum RunFloors {
 }
 
 /// The CPUs of broker and generator in this run.
-pub(super) fn cores(args: &BenchArgs, plan: &Plan) -> Cores {
+pub(super) fn cores(args: &BenchArgs, plan: &Plan, broker_cpus: &[usize]) -> Cores {
     let first = |list: &String| list.split([',', '-']).next().and_then(|cpu| cpu.trim().parse().ok());
-    let server = args.broker_cores.as_ref().and_then(first).or_else(|| usable_cpus().first().copied());
-    Cores { server, client: plan.core }
+    let server = args.broker_cores.as_ref().and_then(first).or(broker_cpus.first().copied());
+    Cores { server, client: plan.core() }
 }
 
 /// How the null broker runs under this plan.
 pub(super) fn null_options(plan: &Plan, cores: Cores) -> Options {
-    Options { keep: plan.mode.fetches(), core: cores.server, spin: cores.are_two() }
+    Options {
+        keep: plan.mode.fetches(),
+        core: cores.server,
+        spin: cores.are_two(),
+        extra_threads: plan.threads - 1,
+    }
 }
 
 impl RunFloors {
     /// The first pass, and the generator's ceiling, before a broker is there.
-    pub(super) fn before(args: &BenchArgs, plan: &Plan) -> anyhow::Result<RunFloors> {
+    pub(super) fn before(args: &BenchArgs, plan: &Plan, broker_cpus: &[usize]) -> anyhow::Result<RunFloors> {
         let Some(from) = &args.floors else { return Ok(RunFloors::Nothing) };
         if let Some(file) = from {
             let text = std::fs::read_to_string(file)
@@ -64,7 +69,8 @@ impl RunFloors {
                 .with_context(|| format!("invalid floors file {}", file.display()))?;
             return Ok(RunFloors::File(Floors { source: FloorsSource::File, ..floors }));
         }
-        let cores = cores(args, plan);
+        let usable = usable_cpus();
+        let cores = cores(args, plan, if broker_cpus.is_empty() { &usable } else { broker_cpus });
         let (specs, budget) = (floors::for_load(plan), Budget::around_a_run());
         std::fs::create_dir_all(&args.data)
             .with_context(|| format!("cannot create {}", args.data.display()))?;
@@ -119,9 +125,9 @@ impl RunFloors {
 pub(crate) fn generator_ceiling(args: &BenchArgs) -> anyhow::Result<f64> {
     let file = workload::of(args)?;
     let plan = resolve::settle(&args.knobs, &file, "ringlog-ceiling".to_string()).plan;
-    let plan = Plan { core: args.load_core, ..plan };
+    let plan = Plan { cpus: Vec::from_iter(args.load_core), ..plan };
     plan.check().map_err(UsageError::because)?;
-    ceiling(&plan, cores(args, &plan))
+    ceiling(&plan, cores(args, &plan, &usable_cpus()))
 }
 
 /// What the generator reaches with this load on a broker that keeps nothing, 10^6 bytes per second.
@@ -137,6 +143,9 @@ fn ceiling(plan: &Plan, cores: Cores) -> anyhow::Result<f64> {
         warm_up: CEILING_WARM_UP,
         warm_rule: None,
         transaction: None,
+        membership: None,
+        existing_topic: false,
+        worker: None,
         stages: Vec::new(),
         batch_records: 1,
         key_spread: KeySpread::Uniform,

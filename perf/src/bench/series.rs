@@ -46,11 +46,9 @@ impl Series {
             session.header(&settled);
         }
         let name = format!("{:02}", self.runs);
-        let measured = session.measure(settled, format!("{}-{name}", session.run_id()));
+        let measured = session.measure(knobs, settled, Some(&name));
         session.pause().context("cleanup failed after a run")?;
         let (run, outcome) = measured?;
-        let dir = session.out().join(&name);
-        run.write(&dir).with_context(|| format!("cannot write the report to {}", dir.display()))?;
         terminal::note(&format!("run {name}{word}  {}", line(&run.document)));
         let code = exit_code(&run.document, &outcome);
         Ok((run.document, code))

@@ -1,43 +1,45 @@
-//! One broker under one load or several: started once, measured as often as asked, cleaned up after.
+//! The resources that one or more runs share: the broker, the report folder, CPUs and the metrics endpoint.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-use super::cluster::Killer;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use super::cpu_claims::CpuClaims;
+use super::distributed::Role;
+use super::live_metrics::LiveMetrics;
 use super::load_options::LoadOptions;
+use super::measurement::{self, Measurement};
 use super::profile::Profiler;
 use super::quantity::DurationArg;
-use super::resolve::{ResolvedLoad, load_settings, settle};
+use super::resolve::{ResolvedLoad, settle};
 use super::target::Target;
-use super::watch::{BrokerObservations, WatchOptions, watch};
-use super::{BenchArgs, cluster, describe, outcome, slo, workload};
+use super::{BenchArgs, cluster, describe, workload};
 use crate::exit;
 use crate::load::access::ConnectionConfig;
-use crate::load::cpus::usable_cpus;
+use crate::load::client::Client;
 use crate::load::null::KEEP_BYTES_MAX;
 use crate::load::plan::Payload;
 use crate::load::warm::WarmWindow;
-use crate::load::{self, Outcome, clock};
-use crate::report::data::{BrokerFacts, LoadSettings, MachineFingerprint, SCHEMA_VERSION, Verdict};
-use crate::report::json::{Produce, RunReport};
-use crate::report::{Run, calendar, folder, machine};
+use crate::load::{Outcome, clock, provision};
+use crate::report::data::{BrokerFacts, MachineFingerprint};
+use crate::report::json::RunReport;
+use crate::report::{Run, calendar, folder, machine, terminal};
 use crate::security::SecurityArgs;
 use crate::security::certificate::Certificate;
 use crate::security::secrets::redacted;
 
-/// Progress that nobody has looked at yet; a watcher that lags misses some.
-const PROGRESS_QUEUE: usize = 64;
-
 /// The largest file that fills values.
 const PAYLOAD_FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// A bench from its first to its last broker process.
+/// A benchmark command, from setup to cleanup.
 #[derive(Debug)]
 pub(super) struct BenchSession {
-    /// With the settings of the workload's own broker among `set`.
+    /// `set` includes the workload's broker settings.
     args: BenchArgs,
     file: LoadOptions,
     machine: MachineFingerprint,
@@ -48,16 +50,21 @@ pub(super) struct BenchSession {
     broker: BrokerFacts,
     brokers: Vec<String>,
     access: ConnectionConfig,
-    /// What brokers of our own show, with `--tls`.
+    /// The certificate of local brokers, with `--tls`.
     certificate: Option<Certificate>,
-    /// Why somebody's broker still has a topic of ours.
+    /// Why a topic could not be deleted from an external broker.
     left_behind: Option<anyhow::Error>,
     profiler: Option<Profiler>,
+    role: Role,
+    cpus: Rc<CpuClaims>,
+    metrics: Option<LiveMetrics>,
+    _folder_lock: File,
 }
 
 impl BenchSession {
     /// Reads the workload and makes the report's folder.
     pub(super) fn open(args: &BenchArgs) -> anyhow::Result<BenchSession> {
+        raise_open_file_limit();
         let mut args = args.clone();
         let file = workload::of(&args)?;
         let sets: Vec<String> = file.broker_config.iter().map(ToString::to_string).collect();
@@ -72,7 +79,9 @@ impl BenchSession {
         let (access, certificate) = access(&args, &file)?;
         let machine = machine::fingerprint(&args.data);
         let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &machine.hardware_id);
+        let metrics = args.metrics_listen.map(LiveMetrics::listen).transpose()?;
         let out = folder::create(args.out.as_deref(), &run_id)?;
+        let folder_lock = folder::lock(&out)?;
         if args.out.is_some() {
             // Checked before the load, so that a conflict does not cost the user a whole run.
             Run::claim_files(&out).map_err(exit::UsageError::because)?;
@@ -80,12 +89,16 @@ impl BenchSession {
         let profiler = args.profile.then(|| Profiler::new(&out)).transpose()?;
         let (brokers, broker) = (args.brokers.clone(), BrokerFacts::foreign(""));
         Ok(BenchSession {
+            role: Role::open(&args, &out)?,
+            cpus: Rc::new(CpuClaims::new()),
+            metrics,
+            _folder_lock: folder_lock,
             args,
             file,
             machine,
             run_id,
             out,
-            stop: crate::stop::on_signal()?,
+            stop: crate::stop::on_signal_or_hangup()?,
             target: None,
             broker,
             brokers,
@@ -96,25 +109,32 @@ impl BenchSession {
         })
     }
 
-    /// Settles one load on a topic of its own; `step` tells the topics of one session apart.
+    /// Opens a session that takes turns with this one, on the same CPUs and with the same metrics endpoint.
+    pub(super) fn open_alternate(&self, args: BenchArgs) -> anyhow::Result<BenchSession> {
+        let session = BenchSession::open(&BenchArgs { metrics_listen: None, ..args })?;
+        Ok(BenchSession { cpus: Rc::clone(&self.cpus), metrics: self.metrics.clone(), ..session })
+    }
+
+    /// Resolves and validates one load, and claims its CPUs. `step` makes its topic name unique within the session.
     pub(super) fn settle(&self, knobs: &LoadOptions, step: Option<usize>) -> anyhow::Result<ResolvedLoad> {
+        if step.is_some() && self.role.is_worker() {
+            anyhow::bail!(exit::UsageError::new("--worker runs a single load; use --hosts for this command"));
+        }
         let step = step.map(|n| format!("-{n}")).unwrap_or_default();
         // Two runs may begin in the same second.
         let topic = format!("ringlog-bench-{}-{}{step}", self.run_id, std::process::id());
         let mut settled = settle(knobs, &self.file, topic);
         let plan = &mut settled.plan;
         if self.args.null {
-            // What it keeps is bounded and has no disk: nothing is read that came long ago.
+            // The null broker keeps only recent records and has no group coordinator.
             (plan.read_back, plan.catch_up) = (false, 0);
+            if plan.membership.take().is_some() {
+                terminal::note("note    consumers do not join groups or commit on the null broker");
+            }
             plan.preload_bytes =
                 if plan.mode.produces() { 0 } else { plan.preload_bytes.min(KEEP_BYTES_MAX / 2) };
-            if knobs.bytes.is_none() && self.file.bytes.is_none() {
-                plan.bytes_max = u64::MAX;
-            }
         }
         plan.read_back &= !self.args.no_read_back;
-        let second = || usable_cpus().get(1).copied().filter(|_| !self.args.unpinned);
-        plan.core = self.args.load_core.or_else(second);
         plan.brokers.clone_from(&self.brokers);
         plan.access = self.access.clone();
         if let Some(file) = &settled.payload_file {
@@ -123,9 +143,36 @@ impl BenchSession {
         if let (Some(file), Some(rule)) = (&settled.warm_like, &mut plan.warm_rule) {
             rule.before = Some(measured_before(file)?);
         }
-        plan.check().map_err(exit::UsageError::because)?;
+        self.role.adjust(&mut settled)?;
+        settled.plan.check().map_err(exit::UsageError::because)?;
         cluster::check(&settled, &self.args)?;
+        if settled.plan.existing_topic {
+            let plan = &mut settled.plan;
+            let mut client = Client::connect_any(&plan.brokers, &plan.access)?;
+            plan.partitions = provision::existing_partitions(&mut client, &plan.topic_names())?;
+        }
+        if !self.role.is_coordinator() {
+            self.place_generator(&mut settled);
+        }
         Ok(settled)
+    }
+
+    fn place_generator(&self, settled: &mut ResolvedLoad) {
+        let plan = &mut settled.plan;
+        if settled.threads_auto {
+            plan.threads = self.cpus.auto_threads(&self.args, settled.nodes, plan.useful_threads());
+        }
+        let cpus = self.cpus.place(&self.args, settled.nodes, plan.threads).generator;
+        // With too few CPUs, the kernel balances the threads better than a fixed assignment.
+        plan.cpus = if cpus.len() == plan.threads { cpus } else { Vec::new() };
+    }
+
+    /// The CPUs claimed for local brokers.
+    pub(super) fn broker_cpus(&self, settled: &ResolvedLoad) -> Vec<usize> {
+        if !self.args.brokers.is_empty() {
+            return Vec::new();
+        }
+        self.cpus.place(&self.args, settled.nodes, settled.plan.threads).brokers
     }
 
     /// Sets window and warm-up where neither flags nor the workload do.
@@ -134,18 +181,33 @@ impl BenchSession {
         knobs.warmup = knobs.warmup.or(self.file.warmup).or(Some(DurationArg(warm_up)));
     }
 
-    /// Starts the broker, if it is ours; `settled` is the largest load that it will get.
+    /// Starts local brokers, if any. `settled` is the largest load of the session.
     pub(super) fn start(&mut self, settled: &ResolvedLoad) -> anyhow::Result<()> {
-        let target = Target::start(&self.args, settled, self.certificate.as_ref(), &self.run_id, &self.out)?;
+        let cpus = self.broker_cpus(settled);
+        let target =
+            Target::start(&self.args, settled, &cpus, self.certificate.as_ref(), &self.run_id, &self.out)?;
         self.brokers = target.addresses(&self.args);
         self.broker = target.facts(&self.brokers.join(","));
         self.target = Some(target);
         Ok(())
     }
 
-    /// Says what is about to happen, on standard error.
+    /// Describes the run on standard error.
     pub(super) fn header(&self, settled: &ResolvedLoad) {
         describe::header(settled, &self.machine, &self.broker);
+        let busy: Vec<String> = self.cpus.busy().iter().map(usize::to_string).collect();
+        if !busy.is_empty() {
+            terminal::note(&format!(
+                "note    another benchmark is using CPU {} and may affect the results",
+                busy.join(",")
+            ));
+        }
+        if settled.plan.cpus.is_empty() && !self.args.unpinned && !self.role.is_coordinator() {
+            terminal::note("note    too few CPUs are free, so the load generator is not pinned");
+        }
+        if let Some(metrics) = &self.metrics {
+            eprintln!("metrics http://{}/metrics", metrics.address);
+        }
     }
 
     /// Where the report goes.
@@ -158,132 +220,70 @@ impl BenchSession {
         &self.run_id
     }
 
-    /// Carries out one load and deletes its topic if the load created it. A topic that cannot be deleted is told by
-    /// [`BenchSession::stop`]: the figures are none the worse for it.
+    /// Runs the load that `knobs` resolved to, writes its report and deletes the topics that it created. `name` selects a
+    /// subfolder for one of several runs. [`BenchSession::stop`] reports a failed deletion.
     pub(super) fn measure(
         &mut self,
+        knobs: &LoadOptions,
         mut settled: ResolvedLoad,
-        run_id: String,
+        name: Option<&str>,
     ) -> anyhow::Result<(Run, Outcome)> {
-        let mut target = self.target.take().expect("the session was started");
+        let target = self.target.as_mut().expect("the session was started");
         settled.plan.brokers.clone_from(&self.brokers);
-        let mut killer = Killer { plan: &settled.plan, done: None };
-        let created_topic = Arc::new(AtomicBool::new(false));
-        let driven =
-            self.drive(&settled, &mut target, created_topic.clone(), settled.kill_one.then_some(&mut killer));
-        let killed = killer.done.flatten();
-        let durability = target.durability(&settled.plan);
-        if created_topic.load(Ordering::Relaxed)
-            && let Err(error) = target.delete_topic(&settled.plan)
+        let (run_id, dir) = match name {
+            Some(name) => (format!("{}-{name}", self.run_id), self.out.join(name)),
+            None => (self.run_id.clone(), self.out.clone()),
+        };
+        let owns_topics = AtomicBool::new(false);
+        let load = Measurement {
+            args: &BenchArgs { knobs: knobs.clone(), ..self.args.clone() },
+            settled: &settled,
+            role: &self.role,
+            machine: &self.machine,
+            broker: &self.broker,
+            profiler: self.profiler.as_ref(),
+            metrics: self.metrics.as_ref(),
+            stop: &self.stop,
+            owns_topics: &owns_topics,
+            run_id: &run_id,
+            dir: &dir,
+        };
+        // The report comes first, because cleanup can outlast the grace period between SIGTERM and SIGKILL.
+        let measured = load.run(target).and_then(|(run, outcome)| {
+            measurement::save(&self.role, &run, &outcome, &dir).map(|()| (run, outcome))
+        });
+        if owns_topics.load(Ordering::Relaxed)
+            && let Err(error) = target.delete_topics(&settled.plan)
         {
             self.left_behind = Some(error);
         }
-        self.target = Some(target);
-        let (outcome, seen) = driven?;
-        settled.plan.pace = outcome.pace;
-        let plan = &settled.plan;
-        let mut validity = outcome::validity(&outcome, plan, seen.others);
-        if settled.kill_one && killed.is_none() && !outcome.interrupted {
-            validity.reasons.push(
-                "no broker was killed: the run ended too early, or no partition leader was found".to_string(),
-            );
-        }
-        let document = RunReport {
-            schema_version: SCHEMA_VERSION,
-            run_id,
-            tool_version: env!("CARGO_PKG_VERSION").to_string(),
-            workload: settled.name.clone(),
-            started_unix_ms: u64::try_from(outcome.started_unix_ms).unwrap_or(0),
-            duration_s: plan.duration.as_secs_f64(),
-            warm_up_s: outcome.warm_up.as_ref().map_or(plan.warm_up, |w| w.length).as_secs_f64(),
-            warm_up: outcome::warm_up(&outcome, plan),
-            partial: outcome.interrupted || outcome.failure.is_some(),
-            verdict: Verdict::Valid,
-            command_line: describe::command_line(&settled, &self.args),
-            settings: describe::settings(&settled, &self.args),
-            load: LoadSettings { max_records_per_s: outcome.max_records_per_s, ..load_settings(plan) },
-            machine: self.machine.clone(),
-            durability: durability.into(),
-            broker: BrokerFacts {
-                cpu_seconds: seen.cpu_seconds,
-                rss_bytes_max: seen.rss_bytes_max,
-                pool_bytes: seen.pool_bytes,
-                stages: seen.stages,
-                ..self.broker.clone()
-            },
-            throughput: outcome::produced(&outcome),
-            throughput_read: outcome::consumed(&outcome, plan),
-            catch_up: outcome::caught_up(&outcome, plan),
-            setup: outcome.setup,
-            slo: Vec::new(),
-            produce: Produce::default(),
-            end_to_end_us: None,
-            fetch_us: None,
-            check: outcome::data_check(&outcome),
-            validity,
-            cluster: cluster::facts(&settled, &self.broker, self.machine.cores),
-            failover: outcome::failover(&outcome, killed),
-            transactions: outcome::transactions(&outcome, plan),
-            floors: None,
-            share_of_floor: Vec::new(),
-            profile: seen.profile,
-            disk: seen.disk.map(|disk| disk.beside(outcome.measured.counts.bytes_in)),
-            intervals: Vec::new(),
-        };
-        let (latency, intervals) = (outcome.measured.latency.clone(), outcome.measured.intervals.clone());
-        let mut run = Run { document, latency, intervals }.concluded();
-        run.document.slo = slo::judge(&settled.slos, &run.document);
-        Ok((run, outcome))
+        measured
     }
 
-    /// Drives the load on a thread of its own, while this one watches.
-    fn drive(
-        &self,
-        settled: &ResolvedLoad,
-        target: &mut Target,
-        created_topic: Arc<AtomicBool>,
-        killer: Option<&mut Killer<'_>>,
-    ) -> anyhow::Result<(Outcome, BrokerObservations)> {
-        let (send, receive) = sync_channel(PROGRESS_QUEUE);
-        let (plan, stop) = (settled.plan.clone(), Arc::clone(&self.stop));
-        let generator = std::thread::Builder::new().name("load".to_string()).spawn(move || {
-            load::run_tracking_topic(&plan, &stop, &created_topic, &mut |progress| {
-                let _ = send.try_send(load::Progress {
-                    phase: progress.phase,
-                    elapsed: progress.elapsed,
-                    length: progress.length,
-                    since: progress.since,
-                    counts: progress.counts,
-                    response: progress.response.clone(),
-                    lag_records: progress.lag_records,
-                });
-            })
-        })?;
-        let profiler = self.profiler.as_ref();
-        let wanted = WatchOptions { data: &self.args.data, profiler, quiet: self.args.json, killer };
-        let seen = watch(&receive, target, wanted);
-        let outcome = generator.join().map_err(|_| anyhow::anyhow!("the generator panicked"))??;
-        Ok((outcome, seen))
-    }
-
-    /// Stops the broker, if it is ours, and takes its data away; another may be started.
+    /// Stops local brokers and deletes their data. The session can be started again.
     pub(super) fn pause(&mut self) -> anyhow::Result<()> {
         self.target.take().map_or(Ok(()), Target::stop)
     }
 
-    /// Stops the broker, if it is ours, and takes its data away, for good.
+    /// Ends the session: stops local brokers and deletes their data.
     ///
     /// # Errors
-    /// What is left behind of the session.
+    /// A broker did not stop cleanly, or a topic could not be deleted.
     pub(super) fn stop(&mut self) -> anyhow::Result<()> {
         let stopped = self.pause().and(self.left_behind.take().map_or(Ok(()), Err));
-        // From here on a second signal is the first.
         self.stop.store(true, Ordering::Relaxed);
         stopped
     }
 }
 
-/// How the load gets in, and the certificate that brokers of our own need for that.
+/// Every producer and consumer needs a socket for each broker, and the usual soft limit is only 1,024.
+fn raise_open_file_limit() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    // A run that fits within the current limit still works.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+}
+
+/// The clients' TLS and SASL settings, and the matching certificate for local brokers.
 fn access(args: &BenchArgs, file: &LoadOptions) -> anyhow::Result<(ConnectionConfig, Option<Certificate>)> {
     let tls = args.knobs.tls.or(file.tls);
     if !args.brokers.is_empty() {
@@ -310,7 +310,7 @@ fn payload(file: &Path) -> anyhow::Result<Payload> {
     Ok(Payload::Bytes(std::fs::read(file).map_err(|e| refuse(e.to_string()))?.into()))
 }
 
-/// What a run that is over did in its window.
+/// The measurement window of an earlier report.
 fn measured_before(file: &Path) -> anyhow::Result<WarmWindow> {
     let refuse = |what: String| exit::UsageError::new(format!("--warmup-like {}: {what}", file.display()));
     let text = std::fs::read_to_string(file).map_err(|e| refuse(e.to_string()))?;

@@ -11,12 +11,13 @@ use hdrhistogram::Histogram;
 use super::BenchArgs;
 use super::limit::LatencyLimit;
 use super::load_options::LoadOptions;
-use super::quantity::Fraction;
+use super::quantity::{DurationArg, Fraction};
+use super::run::exit_code;
 use super::session::BenchSession;
 use crate::exit;
-use crate::load::Outcome;
 use crate::load::clock::wall_ms;
 use crate::load::plan::Pace;
+use crate::load::{CALIBRATION, Outcome};
 use crate::report::curve::{
     CURVE_SCHEMA_VERSION, CurveDocument, CurveKind, CurvePoint, LimitingFactor, SearchResult,
 };
@@ -92,7 +93,7 @@ pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
             "--tolerance must be above 0 % and --steps between 1 and {POINTS_MAX}"
         )));
     }
-    let mut sweep = Sweep::open(&args.bench, CurveKind::Search, Some(args.limit))?;
+    let mut sweep = Sweep::open(&args.bench, CurveKind::Search, Some(args.limit), Rate::OfMax(1.0))?;
     let result = sweep.bisect(args);
     sweep.close(result)
 }
@@ -119,7 +120,8 @@ pub fn curve(args: &CurveArgs) -> anyhow::Result<u8> {
     if !(1..=POINTS_MAX).contains(&asked) {
         bail!(exit::UsageError::new(format!("a curve needs between 1 and {POINTS_MAX} rates")));
     }
-    let mut sweep = Sweep::open(&args.bench, CurveKind::Curve, None)?;
+    let largest = args.rates.iter().copied().reduce(f64::max).map_or(Rate::OfMax(1.0), Rate::Records);
+    let mut sweep = Sweep::open(&args.bench, CurveKind::Curve, None, largest)?;
     let result = sweep.walk(args);
     sweep.close(result)
 }
@@ -128,6 +130,7 @@ struct Sweep {
     session: BenchSession,
     knobs: LoadOptions,
     json: bool,
+    distributed: bool,
     limit: Option<LatencyLimit>,
     document: Option<CurveDocument>,
     kind: CurveKind,
@@ -141,12 +144,18 @@ struct Sweep {
 }
 
 impl Sweep {
-    fn open(args: &BenchArgs, kind: CurveKind, limit: Option<LatencyLimit>) -> anyhow::Result<Sweep> {
+    fn open(
+        args: &BenchArgs,
+        kind: CurveKind,
+        limit: Option<LatencyLimit>,
+        largest: Rate,
+    ) -> anyhow::Result<Sweep> {
         let mut session = BenchSession::open(args)?;
         let mut knobs = args.knobs.clone();
         session.default_times(&mut knobs, POINT_WINDOW, POINT_WARM_UP);
-        // The disk must hold the largest of them; a topic goes before the next one comes.
-        let largest = session.settle(&at(&knobs, Rate::OfMax(1.0)), None)?;
+        let distributed = !args.distributed.hosts.is_empty();
+        let largest = if distributed && matches!(largest, Rate::OfMax(_)) { CLOSED_LOOP } else { largest };
+        let largest = session.settle(&at(&knobs, largest), None)?;
         if !largest.plan.mode.produces() {
             bail!(exit::UsageError::new(
                 "search and curve vary the produce rate; use --mode both or produce"
@@ -163,6 +172,7 @@ impl Sweep {
             session,
             knobs,
             json: args.json,
+            distributed,
             limit,
             document: None,
             kind,
@@ -175,15 +185,36 @@ impl Sweep {
         })
     }
 
+    /// Workers on several hosts cannot calibrate within a run, so their maximum comes from a separate closed-loop run.
+    fn measure_maximum(&mut self) -> anyhow::Result<f64> {
+        let knobs = LoadOptions { duration: Some(DurationArg(CALIBRATION)), ..at(&self.knobs, CLOSED_LOOP) };
+        let settled = self.session.settle(&knobs, Some(0))?;
+        let (run, outcome) = self.session.measure(&knobs, settled, Some("maximum"))?;
+        let (code, maximum) = (exit_code(&run.document, &outcome), run.document.throughput.records_per_s);
+        if let Some(failure) = outcome.failure {
+            return Err(failure.into());
+        }
+        if !matches!(code, 0 | exit::INVALID | exit::SLO) || maximum == 0.0 {
+            let message = format!(
+                "cannot measure the maximum rate; see {}",
+                self.session.out().join("maximum").display()
+            );
+            bail!(exit::RunFailed { message, code: code.max(exit::FAILED) });
+        }
+        Ok(*self.max_records_per_s.insert(maximum))
+    }
+
     /// One rate: runs it, writes its report, notes its point. Returns whether it held.
     fn point(&mut self, rate: Rate) -> anyhow::Result<bool> {
+        let rate = match rate {
+            Rate::OfMax(share) if self.distributed => Rate::Records(share * self.measure_maximum()?),
+            rate => rate,
+        };
         let number = self.points.len() + 1;
-        let settled = self.session.settle(&at(&self.knobs, rate), Some(number))?;
+        let knobs = at(&self.knobs, rate);
+        let settled = self.session.settle(&knobs, Some(number))?;
         let name = format!("{number:02}");
-        let run_id = format!("{}-{name}", self.session.run_id());
-        let (run, outcome) = self.session.measure(settled, run_id)?;
-        let dir = self.session.out().join(&name);
-        run.write(&dir).with_context(|| format!("cannot write the report to {}", dir.display()))?;
+        let (run, outcome) = self.session.measure(&knobs, settled, Some(&name))?;
         self.max_records_per_s = self.max_records_per_s.or(outcome.max_records_per_s);
         self.interrupted |= outcome.interrupted;
         let planned = match outcome.pace {
@@ -314,6 +345,8 @@ enum Rate {
     Records(f64),
     OfMax(f64),
 }
+
+const CLOSED_LOOP: Rate = Rate::Records(0.0);
 
 /// The knobs with this rate and no other.
 fn at(knobs: &LoadOptions, rate: Rate) -> LoadOptions {

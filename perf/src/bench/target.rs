@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use wire::ErrorCode;
 
 use super::BenchArgs;
 use super::broker_events::BrokerEventSampler;
@@ -17,7 +16,8 @@ use crate::load::client::{Client, ClientError};
 use crate::load::cpus::usable_cpus;
 use crate::load::null::NullBroker;
 use crate::load::plan::Plan;
-use crate::load::setup::{delete_topic, topic_configs};
+use crate::load::provision;
+use crate::load::setup::topic_configs;
 use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode};
 use crate::report::folder;
 use crate::scratch::{self, ScratchDir};
@@ -60,10 +60,11 @@ impl Drop for DataDir {
 }
 
 impl Target {
-    /// Makes brokers ready that can take this load. `run_id` names their data if they are kept.
+    /// Starts local brokers, which share `cpus` or are unpinned if it is empty. `run_id` names data that is kept.
     pub(super) fn start(
         args: &BenchArgs,
         settled: &ResolvedLoad,
+        cpus: &[usize],
         certificate: Option<&Certificate>,
         run_id: &str,
         out: &Path,
@@ -74,8 +75,9 @@ impl Target {
             return Ok(Target::Foreign { pid, name, flushes: args.broker_flushes });
         }
         if args.null {
-            let null = NullBroker::launch(run_floors::null_options(plan, run_floors::cores(args, plan)))
-                .context("cannot start the null broker")?;
+            let null =
+                NullBroker::launch(run_floors::null_options(plan, run_floors::cores(args, plan, cpus)))
+                    .context("cannot start the null broker")?;
             return Ok(Target::Null(null));
         }
         // What is not kept lies where it is found if nobody is left to remove it.
@@ -89,10 +91,14 @@ impl Target {
             None => format!("ringlog {}", env!("CARGO_PKG_VERSION")),
             Some(exe) => version_of(exe).map_err(UsageError::because)?,
         };
-        let cpus = cluster::cpus(*nodes, &usable_cpus(), plan.core);
+        let start_cpus = cpus
+            .iter()
+            .copied()
+            .cycle()
+            .chain(std::iter::repeat(usable_cpus().first().copied().unwrap_or(0)));
         // In this order a broker that was started ends before its data go, should the next one fail.
         let (mut places, mut starting) = (Vec::new(), Vec::new());
-        for ((id, cpu), more) in (1..).zip(cpus).zip(cluster::settings(*nodes)?) {
+        for ((id, cpu), more) in (1..).zip(start_cpus).zip(cluster::settings(*nodes)?) {
             // The first is called as if it were alone.
             let number = if id == 1 { String::new() } else { format!("-{id}") };
             let data = if args.keep_data {
@@ -105,7 +111,7 @@ impl Target {
             let data =
                 data.with_context(|| format!("cannot create a directory in {}", args.data.display()))?;
             if id == 1 {
-                disk::check(&data.path, disk::disk_bytes(plan, &args.set).saturating_mul(settled.copies()))?;
+                disk::SpaceGuard::of(args).admit(args, settled)?;
             }
             let cores = match &args.broker_cores {
                 Some(cores) => cores.clone(),
@@ -117,10 +123,13 @@ impl Target {
             starting.push(BrokerProcess::launch(&exe, &data.path, &cores, &sets, certificate, &log)?);
             places.push(data);
         }
-        let brokers = all_ready(starting)?.into_iter();
+        let brokers = all_ready(starting)?;
+        if cpus.is_empty() && args.broker_cores.is_none() && !args.unpinned {
+            brokers.iter().for_each(BrokerProcess::unpin);
+        }
         Ok(Target::Own {
             name,
-            nodes: brokers.zip(places).map(|(broker, data)| Node { broker, data }).collect(),
+            nodes: brokers.into_iter().zip(places).map(|(broker, data)| Node { broker, data }).collect(),
         })
     }
 
@@ -155,14 +164,14 @@ impl Target {
         Some(broker)
     }
 
-    /// What its own clocks say so far; `None` of a broker that is not ours, or does not answer.
-    pub(super) fn look(&self) -> Option<BrokerMetricsSnapshot> {
+    /// The current metrics of a single local broker, if it responds.
+    pub(super) fn metrics(&self) -> Option<BrokerMetricsSnapshot> {
         let admin = self.alone()?.admin.as_deref()?;
         stages::look(admin).inspect_err(|e| eprintln!("ringlog: {}", sentence(e))).ok()
     }
 
-    /// Watches what it does from now on; `None` of a broker that has no counters of ours.
-    pub(super) fn mark(&self) -> Option<BrokerEventSampler> {
+    /// Starts sampling the background work of a single local broker.
+    pub(super) fn sample_events(&self) -> Option<BrokerEventSampler> {
         BrokerEventSampler::start(self.alone()?.admin.as_deref()?)
     }
 
@@ -211,7 +220,7 @@ impl Target {
         let acks = plan.acks;
         let flush = || -> Result<(i64, i64), ClientError> {
             let mut client = Client::connect_any(&plan.brokers, &plan.access)?;
-            let found = topic_configs(&mut client, &plan.topic, &["flush.messages", "flush.ms"])?;
+            let found = topic_configs(&mut client, &plan.topic_names()[0], &["flush.messages", "flush.ms"])?;
             let number = |name: &str| found.get(name).and_then(|v| v.parse().ok()).unwrap_or(i64::MAX);
             Ok((number("flush.messages"), number("flush.ms")))
         };
@@ -228,14 +237,14 @@ impl Target {
         }
     }
 
-    /// Deletes the topic of a finished load. The caller must know that the load created it.
-    pub(super) fn delete_topic(&self, plan: &Plan) -> anyhow::Result<()> {
-        let left = || format!("cannot delete topic {}", plan.topic);
+    /// Deletes the topics of a finished load. The caller must know that the load created them.
+    pub(super) fn delete_topics(&self, plan: &Plan) -> anyhow::Result<()> {
+        let left =
+            || format!("cannot delete topic {}{}", plan.topic, if plan.topics > 1 { "-*" } else { "" });
         match Client::connect_any(&plan.brokers, &plan.access)
-            .and_then(|mut client| delete_topic(&mut client, &plan.topic))
+            .and_then(|mut client| provision::delete(&mut client, &plan.topic_names()))
         {
-            Err(ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, .. }) => Ok(()),
-            // Our own broker's data goes with it.
+            // A local broker's data is deleted anyway.
             Err(e) if matches!(self, Target::Foreign { .. }) => Err(e).with_context(left),
             _ => Ok(()),
         }

@@ -1,156 +1,102 @@
-//! While the load runs: the live line, the broker's CPU and memory, and what the disk does.
+//! Samples the CPU, memory, disk and stage latencies of brokers on this machine during a run.
 
 use std::path::Path;
-use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use super::broker_events::BrokerEventSampler;
-use super::cluster::Killer;
-use super::cpu_stats;
+use super::cpu_stats::{CpuInterference, CpuSnapshot};
 use super::disk_stats::{DiskSampler, MonitoredDisk};
 use super::profile::{Profiler, RunningProfiler};
+use super::stages::BrokerMetricsSnapshot;
 use super::target::Target;
-use crate::load::{Phase, Progress};
 use crate::report::data::{DiskUse, Profile};
+use crate::report::json::RunReport;
 use crate::report::stages::BrokerStages;
-use crate::report::{LiveSample, ProgressLine, quantile};
 
-/// Rates over less than this are noise: a phase that has just begun shows none.
-const SAMPLE_MIN: Duration = Duration::from_millis(100);
-
-/// What was seen of the broker.
+/// What has been observed of local broker processes so far.
 #[derive(Debug, Default)]
-pub(super) struct BrokerObservations {
-    /// CPU seconds within the window.
-    pub(super) cpu_seconds: Option<f64>,
-    /// Highest resident memory.
-    pub(super) rss_bytes_max: Option<u64>,
-    /// Its memory for I/O, bytes.
-    pub(super) pool_bytes: Option<u64>,
-    /// What its clocks said of the window.
-    pub(super) stages: Option<BrokerStages>,
-    /// What the disk did in the window.
-    pub(super) disk: Option<DiskUse>,
-    /// Where the broker's went.
-    pub(super) profile: Option<Profile>,
-    /// Whose CPU time the window's was, beside broker and generator.
-    pub(super) others: Option<cpu_stats::CpuInterference>,
+pub(super) struct LocalObserver {
+    /// Present during the measurement window.
+    samplers: Option<WindowSamplers>,
+    cpu_seconds: Option<f64>,
+    rss_bytes_max: Option<u64>,
+    pool_bytes: Option<u64>,
+    stages: Option<BrokerStages>,
+    disk: Option<DiskUse>,
+    profile: Option<Profile>,
+    interference: Option<CpuInterference>,
 }
 
-/// What is to be watched beside the broker, and how.
 #[derive(Debug)]
-pub(super) struct WatchOptions<'a, 'b> {
-    /// Lies on the disk that is watched.
-    pub(super) data: &'a Path,
-    /// Where the CPU time goes, if that was asked for.
-    pub(super) profiler: Option<&'a Profiler>,
-    /// Nothing is shown meanwhile.
-    pub(super) quiet: bool,
-    /// Kills one of several brokers, if that was asked for.
-    pub(super) killer: Option<&'a mut Killer<'b>>,
+struct WindowSamplers {
+    cpu_seconds_at_start: Option<f64>,
+    disk: Option<DiskSampler>,
+    metrics_at_start: Option<BrokerMetricsSnapshot>,
+    events: Option<BrokerEventSampler>,
+    host_at_start: Option<CpuSnapshot>,
+    profiler: Option<RunningProfiler>,
 }
 
-/// Shows progress until the sender is gone.
-pub(super) fn watch(
-    progress: &Receiver<Progress>,
-    target: &mut Target,
-    mut wanted: WatchOptions<'_, '_>,
-) -> BrokerObservations {
-    let mut seen = BrokerObservations::default();
-    let mut live: Option<(Phase, ProgressLine)> = None;
-    let (mut sends, mut late) = (0, 0);
-    let mut cpu_at_start = None;
-    let mut look_at_start = None;
-    let mut disk: Option<DiskSampler> = None;
-    let mut marking: Option<BrokerEventSampler> = None;
-    let mut host_at_start = None;
-    let mut profiling: Option<RunningProfiler> = None;
-    for progress in progress {
-        if live.as_ref().is_none_or(|(phase, _)| *phase != progress.phase) {
-            let usage = target.usage();
-            if progress.phase == Phase::Measure {
-                cpu_at_start = usage.map(|u| u.cpu_seconds);
-                // Before the broker is asked, which takes half a second: these bytes are held against those of the whole window.
-                let pids = target.pids();
-                disk = MonitoredDisk::below(wanted.data, pids.clone())
-                    .and_then(|device| device.watch(progress.length));
-                look_at_start = target.look();
-                seen.pool_bytes =
-                    look_at_start.as_ref().map(|look| look.pool_bytes).filter(|bytes| *bytes > 0);
-                marking = target.mark();
-                host_at_start = cpu_stats::CpuSnapshot::now();
-                let profiler = wanted.profiler.filter(|_| !pids.is_empty());
-                profiling = profiler.and_then(|profiler| profiler.start(&pids));
-                (sends, late) = (0, 0);
-            } else if live.as_ref().is_some_and(|(phase, _)| *phase == Phase::Measure) {
-                seen.disk = disk.take().map(DiskSampler::finish);
-                seen.stages = look_at_start.take().zip(target.look()).and_then(|(s, e)| e.since(&s).ok());
-                let marks = marking.take().map(BrokerEventSampler::finish).unwrap_or_default();
-                seen.stages.iter_mut().for_each(|stages| stages.marks.clone_from(&marks));
-                seen.cpu_seconds = usage.zip(cpu_at_start).map(|(end, start)| end.cpu_seconds - start);
-                let host = cpu_stats::CpuSnapshot::now().zip(host_at_start.take());
-                seen.others = host.and_then(|(end, start)| end.since(&start, seen.cpu_seconds?));
-                // Last: it takes a while.
-                seen.profile = profiling.take().and_then(RunningProfiler::finish);
-            }
-            if let Some((_, line)) = live.take() {
-                line.finish();
-            }
-            let line = if wanted.quiet {
-                ProgressLine::quiet()
-            } else {
-                ProgressLine::start(name(progress.phase), length(&progress))
-            };
-            live = Some((progress.phase, line));
-        }
-        if let Some(killer) = &mut wanted.killer {
-            killer.look(&progress, target);
-        }
-        disk.iter_mut().for_each(DiskSampler::tick);
-        marking.iter_mut().for_each(BrokerEventSampler::tick);
-        sends += progress.counts.sends;
-        late += progress.counts.late_sends;
-        if let Some((_, line)) = &live
-            && progress.since >= SAMPLE_MIN
-        {
-            line.update(&sample(&progress, sends, late));
-        }
-        seen.rss_bytes_max = target.usage().map(|u| u.rss_bytes).max(seen.rss_bytes_max);
+impl LocalObserver {
+    pub(super) fn window_started(
+        &mut self,
+        target: &Target,
+        data: &Path,
+        length: Duration,
+        profiler: Option<&Profiler>,
+    ) {
+        let pids = target.pids();
+        let samplers = WindowSamplers {
+            cpu_seconds_at_start: target.usage().map(|usage| usage.cpu_seconds),
+            // Before the broker's metrics, which can take half a second: the disk's bytes must cover the whole window.
+            disk: MonitoredDisk::below(data, pids.clone()).and_then(|device| device.watch(length)),
+            metrics_at_start: target.metrics(),
+            events: target.sample_events(),
+            host_at_start: CpuSnapshot::now(),
+            profiler: profiler.filter(|_| !pids.is_empty()).and_then(|profiler| profiler.start(&pids)),
+        };
+        self.pool_bytes =
+            samplers.metrics_at_start.as_ref().map(|metrics| metrics.pool_bytes).filter(|bytes| *bytes > 0);
+        self.samplers = Some(samplers);
     }
-    // A run that broke off ends within its window.
-    seen.disk = seen.disk.or_else(|| disk.map(DiskSampler::finish));
-    if let Some((_, line)) = live {
-        line.finish();
+
+    pub(super) fn tick(&mut self, target: &Target) {
+        if let Some(samplers) = &mut self.samplers {
+            samplers.disk.iter_mut().for_each(DiskSampler::tick);
+            samplers.events.iter_mut().for_each(BrokerEventSampler::tick);
+        }
+        self.rss_bytes_max = target.usage().map(|usage| usage.rss_bytes).max(self.rss_bytes_max);
     }
-    seen
-}
 
-fn name(phase: Phase) -> &'static str {
-    match phase {
-        Phase::Touch => "prepare",
-        Phase::Preload => "preload",
-        Phase::Calibrate => "maximum",
-        Phase::WarmUp => "warm-up",
-        Phase::Measure => "measure",
-        Phase::Drain => "drain",
-        Phase::ReadBack => "verify",
+    /// Updates the figures that come from the kernel, which does not disturb the broker.
+    pub(super) fn read_kernel_counters(&mut self, target: &Target) {
+        let Some(samplers) = &self.samplers else { return };
+        let cpu = target.usage().zip(samplers.cpu_seconds_at_start);
+        self.cpu_seconds = cpu.map(|(now, start)| (now.cpu_seconds - start).max(0.0));
+        self.disk = samplers.disk.clone().map(DiskSampler::finish);
+        let host = CpuSnapshot::now().zip(samplers.host_at_start);
+        self.interference = host.and_then(|(now, start)| now.since(&start, self.cpu_seconds?));
     }
-}
 
-fn length(progress: &Progress) -> Duration {
-    progress.length.max(Duration::from_millis(1))
-}
+    pub(super) fn window_ended(&mut self, target: &Target) {
+        self.read_kernel_counters(target);
+        let Some(samplers) = self.samplers.take() else { return };
+        self.stages = samplers.metrics_at_start.and_then(|start| target.metrics()?.since(&start).ok());
+        if let Some((stages, events)) = self.stages.as_mut().zip(samplers.events) {
+            stages.marks = events.finish();
+        }
+        // Last, because it is slow.
+        self.profile = samplers.profiler.and_then(RunningProfiler::finish);
+    }
 
-fn sample(progress: &Progress, sends: u64, late: u64) -> LiveSample {
-    let seconds = progress.since.as_secs_f64().max(1e-9);
-    let response = &progress.response;
-    LiveSample {
-        elapsed: progress.elapsed,
-        bytes_in_per_s: progress.counts.bytes_in as f64 / seconds,
-        records_in_per_s: progress.counts.records_in as f64 / seconds,
-        records_out_per_s: progress.counts.records_out as f64 / seconds,
-        lag_records: progress.lag_records,
-        p99_ns: quantile::is_carried(response.len(), 100).then(|| quantile::value_ns(response, 0.99)),
-        late_share: if sends == 0 { 0.0 } else { late as f64 / sends as f64 },
+    pub(super) fn annotate(&self, report: &mut RunReport) {
+        report.broker.cpu_seconds = self.cpu_seconds;
+        report.broker.rss_bytes_max = self.rss_bytes_max;
+        report.broker.pool_bytes = self.pool_bytes;
+        report.broker.stages.clone_from(&self.stages);
+        report.disk.clone_from(&self.disk);
+        report.profile.clone_from(&self.profile);
+        report.validity.steal_share = self.interference.map(|shares| shares.steal);
+        report.validity.others_share = self.interference.map(|shares| shares.others);
     }
 }

@@ -1,6 +1,6 @@
 //! The folder of a report. A report may replace an earlier report, but no other file.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -11,6 +11,12 @@ use crate::exit::UsageError;
 
 /// Lists the files that a run may write, so that the same command can be repeated after a run that left logs but no report.
 const MANIFEST: &str = ".ringlog-files";
+
+/// Holds the files of a report while they are written. It is discarded after a crash.
+const STAGING: &str = ".ringlog-staging";
+
+/// Holds the files of a complete report that have not yet been moved into place.
+const COMMITTED: &str = ".ringlog-committed";
 
 /// Text near the start of every JSON document of a report.
 const JSON_SIGNATURE: &str = "\"schema_version\"";
@@ -36,6 +42,60 @@ pub(crate) fn create(out: Option<&Path>, default_name: &str) -> anyhow::Result<P
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     check_documents(dir).map_err(UsageError::because)?;
     Ok(dir.to_path_buf())
+}
+
+/// Reserves `dir` for one benchmark until the returned file is closed.
+pub(crate) fn lock(dir: &Path) -> anyhow::Result<File> {
+    let folder = File::open(dir).with_context(|| format!("cannot open {}", dir.display()))?;
+    // Other errors mean that the file system cannot lock directories, which is no reason to refuse a run.
+    if let Err(TryLockError::WouldBlock) = folder.try_lock() {
+        let advice = "choose another folder with --out";
+        anyhow::bail!(UsageError::new(format!(
+            "another benchmark is writing to {}; {advice}",
+            dir.display()
+        )));
+    }
+    Ok(folder)
+}
+
+/// Replaces a file in one step, so that a killed process leaves either the old or the new content.
+pub(crate) fn write_atomically(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
+    let temporary = path.with_added_extension("ringlog-tmp");
+    fs::write(&temporary, content).and_then(|()| fs::rename(&temporary, path)).inspect_err(|_| {
+        let _ = fs::remove_file(&temporary);
+    })
+}
+
+/// Replaces several files of `dir` together. `write` creates them in the directory that it is given.
+///
+/// If the process is killed, every file is complete, and [`current`] yields either all old or all new files. Nothing is
+/// flushed, because that would disturb a broker on the same disk.
+pub(crate) fn publish(dir: &Path, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+    move_committed_files(dir)?;
+    let staging = dir.join(STAGING);
+    let _ = fs::remove_dir_all(&staging);
+    fs::create_dir(&staging)?;
+    write(&staging).inspect_err(|_| {
+        let _ = fs::remove_dir_all(&staging);
+    })?;
+    fs::rename(&staging, dir.join(COMMITTED))?;
+    move_committed_files(dir)
+}
+
+fn move_committed_files(dir: &Path) -> io::Result<()> {
+    let committed = dir.join(COMMITTED);
+    if !committed.symlink_metadata().is_ok_and(|metadata| metadata.is_dir()) {
+        return Ok(());
+    }
+    for file in fs::read_dir(&committed)?.collect::<io::Result<Vec<_>>>()? {
+        fs::rename(file.path(), dir.join(file.file_name()))?;
+    }
+    fs::remove_dir(committed)
+}
+
+/// The path of the latest version of a file that [`publish`] wrote.
+pub(crate) fn current(dir: &Path, name: &str) -> PathBuf {
+    Some(dir.join(COMMITTED).join(name)).filter(|path| path.exists()).unwrap_or_else(|| dir.join(name))
 }
 
 /// Fails if `dir` holds a foreign file under the name of a report's page or document.
@@ -76,6 +136,28 @@ fn would_overwrite(path: &Path) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_interrupted_update_never_mixes_two_reports() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let write = |to: &Path, text| ["a", "b"].iter().try_for_each(|name| fs::write(to.join(name), text));
+        let read = || ["a", "b"].map(|name| fs::read_to_string(current(dir, name)).unwrap());
+        publish(dir, |to| write(to, "1")).unwrap();
+        publish(dir, |to| fs::write(to.join("a"), "2").and(Err(io::ErrorKind::StorageFull.into())))
+            .unwrap_err();
+        assert_eq!(read(), ["1", "1"]);
+
+        // A directory in the place of `b` stops the update after its commit.
+        fs::remove_file(dir.join("b")).and_then(|()| fs::create_dir(dir.join("b"))).unwrap();
+        publish(dir, |to| write(to, "3")).unwrap_err();
+        assert_eq!(read(), ["3", "3"]);
+
+        fs::remove_dir(dir.join("b")).unwrap();
+        publish(dir, |to| write(to, "4")).unwrap();
+        assert_eq!(read(), ["4", "4"]);
+        assert_eq!(fs::read_dir(dir).unwrap().count(), 2);
+    }
 
     #[test]
     fn a_log_is_replaced_only_if_an_earlier_run_wrote_it() {

@@ -1,5 +1,4 @@
-//! The line that moves while a run is on. It goes to standard error, and nowhere when that is not
-//! a terminal, so that piped output and `--json` stay clean.
+//! The progress bar that a terminal shows during a run.
 
 use std::time::Duration;
 
@@ -30,7 +29,7 @@ impl LiveSample {
     /// The text beside the bar.
     pub fn line(&self) -> String {
         let p99 = self.p99_ns.map_or_else(|| "-".to_string(), units::latency);
-        // What nobody can do without stands first: the end is cut where the terminal is narrow.
+        // The most important figures come first, because a narrow terminal truncates the line.
         let more = match self.late_share {
             0.0 => format!("in {}/s", units::count(self.records_in_per_s)),
             share => format!("late {}", units::percent(share)),
@@ -56,15 +55,7 @@ pub struct ProgressLine {
 impl ProgressLine {
     /// Starts the line for a phase of this length. Quiet when standard error is not a terminal.
     pub fn start(phase: &'static str, length: Duration) -> Self {
-        Self::with_target(phase, length, ProgressDrawTarget::stderr_with_hz(10))
-    }
-
-    /// A line that draws nothing.
-    pub fn quiet() -> Self {
-        Self::with_target("", Duration::ZERO, ProgressDrawTarget::hidden())
-    }
-
-    fn with_target(phase: &'static str, length: Duration, target: ProgressDrawTarget) -> Self {
+        let target = ProgressDrawTarget::stderr_with_hz(10);
         let bar = ProgressBar::with_draw_target(Some(millis(length)), target);
         let style = ProgressStyle::with_template("{prefix:>7} {elapsed:>3} {bar:8.cyan/dim} {wide_msg}")
             .expect("the template is a constant")
@@ -79,14 +70,10 @@ impl ProgressLine {
         self.bar.set_position(millis(sample.elapsed).min(self.bar.length().unwrap_or(0)));
         self.bar.set_message(sample.line());
     }
+}
 
-    /// Prints a line above the bar. Dropped when quiet.
-    pub fn note(&self, text: &str) {
-        self.bar.println(text);
-    }
-
-    /// Takes the line away: the summary replaces it.
-    pub fn finish(self) {
+impl Drop for ProgressLine {
+    fn drop(&mut self) {
         self.bar.finish_and_clear();
     }
 }
@@ -131,13 +118,5 @@ mod tests {
             let line = LiveSample { late_share, ..sample }.line();
             assert!(line.chars().count() <= 80 - 21, "{line}");
         }
-    }
-
-    #[test]
-    fn a_quiet_line_takes_updates() {
-        let live = ProgressLine::quiet();
-        live.update(&LiveSample { elapsed: Duration::from_secs(5), ..LiveSample::default() });
-        assert!(live.bar.is_hidden());
-        live.finish();
     }
 }

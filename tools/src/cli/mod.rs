@@ -212,6 +212,7 @@ pub fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let cli = Cli::parse();
+    bench::distributed::set_build(server::BUILD);
     let password_flags =
         if matches!(cli.command, Some(Command::User(_))) { user::PASSWORD_FLAGS } else { &[] };
     if let Err(error) = secrets::leave_process_list(password_flags) {
@@ -244,7 +245,7 @@ pub fn main() -> ExitCode {
 
 fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
     match command {
-        None => bench_default(),
+        None => bench::run_default().map(ExitCode::from),
         Some(Command::Serve(args)) => serve::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Bench(bench)) => bench::answer(&bench, SETTINGS).map(ExitCode::from),
         Some(Command::Report(args)) => report::run(&args).map(ExitCode::from),
@@ -283,14 +284,6 @@ const SETTINGS: BrokerSettingChecks = BrokerSettingChecks {
         Config::load(&sources).map(drop).map_err(Into::into)
     },
 };
-
-/// `ringlog` alone is `ringlog bench`, defaults and all.
-fn bench_default() -> anyhow::Result<ExitCode> {
-    match Cli::parse_from(["ringlog", "bench"]).command {
-        Some(Command::Bench(bench)) => bench::answer(&bench, SETTINGS).map(ExitCode::from),
-        _ => unreachable!("`bench` is the command that was parsed"),
-    }
-}
 
 /// Which log lines are written: those that `RINGLOG_LOG` chooses, or `RUST_LOG`; `info` and above unless one of them
 /// says otherwise.

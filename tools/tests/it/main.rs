@@ -2,6 +2,9 @@
 
 mod bench;
 mod bench_cleanup;
+mod bench_groups;
+mod bench_remote;
+mod bench_soak;
 mod bench_variants;
 mod brokers;
 mod cli;

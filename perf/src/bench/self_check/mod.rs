@@ -139,7 +139,7 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
         arrivals: Some(Arrivals::Fixed),
         duration: Some(args.duration),
         warmup: Some(DurationArg(Duration::from_secs(1))),
-        record_size: Some(SizeRange { min: RECORD_BYTES, max: RECORD_BYTES }),
+        record_size: Some(SizeRange { min: RECORD_BYTES, max: RECORD_BYTES }.into()),
         batch_size: Some(Bytes(BATCH_BYTES)),
         partitions: Some(4),
         producers: Some(4),
@@ -149,10 +149,11 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
     plan.interval = INTERVAL;
     plan.check().map_err(exit::UsageError::because)?;
     let cpus = usable_cpus();
-    plan.core = cpus.get(1).copied();
+    plan.cpus = Vec::from_iter(cpus.get(1).copied());
     std::fs::create_dir_all(&args.data).with_context(|| format!("cannot create {}", args.data.display()))?;
     let place = ScratchDir::new(&args.data, "self-check")?;
-    disk::check(place.path(), disk::disk_bytes(&plan, &[]))?;
+    let bytes = args.rate * (plan.warm_up + plan.duration).as_secs_f64() * plan.record_bytes_mean();
+    disk::check(place.path(), bytes as u64)?;
     let core = cpus.first().copied().unwrap_or(0).to_string();
     let broker =
         BrokerProcess::start(&place.path().join("data"), &core, &[], &place.path().join("broker.log"))?;
@@ -160,7 +161,7 @@ fn observe(args: &SelfCheckArgs) -> anyhow::Result<(Outcome, Duration)> {
     let pid =
         i32::try_from(broker.pid()).ok().and_then(Pid::from_raw).context("invalid broker process ID")?;
 
-    let stop = crate::stop::on_signal()?;
+    let stop = crate::stop::on_signal_or_hangup()?;
     let (begun, begins) = channel();
     let (planned, generator_stop) = (plan.clone(), Arc::clone(&stop));
     let generator = std::thread::Builder::new().name("load".to_string()).spawn(move || {

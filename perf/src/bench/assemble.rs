@@ -1,0 +1,95 @@
+//! Builds a report from a load's outcome. Final, interim and merged reports all take this path.
+
+use super::cpu_stats::CpuInterference;
+use super::resolve::{ResolvedLoad, load_settings};
+use super::slo::{self, Slo};
+use super::{BenchArgs, cluster, describe, outcome};
+use crate::load::Outcome;
+use crate::load::plan::Plan;
+use crate::report::Run;
+use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint, SCHEMA_VERSION, Verdict};
+use crate::report::json::RunReport;
+
+/// A report that describes the load, the broker and the machine. [`measured`] adds the figures.
+pub(super) fn description(
+    args: &BenchArgs,
+    settled: &ResolvedLoad,
+    machine: &MachineFingerprint,
+    broker: &BrokerFacts,
+    outcome: &Outcome,
+) -> RunReport {
+    let plan = &settled.plan;
+    RunReport {
+        schema_version: SCHEMA_VERSION,
+        run_id: String::new(),
+        tool_version: env!("CARGO_PKG_VERSION").to_string(),
+        workload: settled.name.clone(),
+        duration_s: plan.duration.as_secs_f64(),
+        command_line: describe::command_line(settled, args),
+        settings: describe::settings(settled, args),
+        load: load_settings(plan),
+        machine: machine.clone(),
+        durability: DurabilityMode::Unknown { acks: plan.acks }.into(),
+        broker: broker.clone(),
+        cluster: cluster::facts(settled, broker, machine.cores),
+        setup: outcome.setup,
+        check: outcome::data_check(outcome),
+        started_unix_ms: 0,
+        warm_up_s: 0.0,
+        warm_up: None,
+        partial: false,
+        partial_reasons: Vec::new(),
+        verdict: Verdict::Valid,
+        throughput: Default::default(),
+        throughput_read: None,
+        catch_up: None,
+        slo: Vec::new(),
+        produce: Default::default(),
+        end_to_end_us: None,
+        fetch_us: None,
+        validity: Default::default(),
+        failover: None,
+        transactions: None,
+        consumer_groups: None,
+        generator: Default::default(),
+        remote: None,
+        floors: None,
+        share_of_floor: Vec::new(),
+        profile: None,
+        disk: None,
+        intervals: Vec::new(),
+    }
+}
+
+/// Replaces everything in `base` that the load measures. Its description and its observations of the broker remain.
+pub(super) fn measured(base: RunReport, plan: &Plan, outcome: &Outcome) -> Run {
+    let interference = base.validity.steal_share.zip(base.validity.others_share);
+    let interference = interference.map(|(steal, others)| CpuInterference { steal, others });
+    let mut document = RunReport {
+        started_unix_ms: u64::try_from(outcome.started_unix_ms).unwrap_or(0),
+        warm_up_s: outcome.warm_up.as_ref().map_or(plan.warm_up, |warm_up| warm_up.length).as_secs_f64(),
+        warm_up: outcome::warm_up(outcome, plan),
+        partial: outcome.interrupted || outcome.failure.is_some(),
+        partial_reasons: Vec::new(),
+        throughput: outcome::produced(outcome),
+        throughput_read: outcome::consumed(outcome, plan),
+        catch_up: outcome::caught_up(outcome, plan),
+        setup: outcome.setup,
+        check: outcome::data_check(outcome),
+        validity: outcome::validity(outcome, plan, interference),
+        failover: outcome::failover(outcome, None),
+        transactions: outcome::transactions(outcome, plan),
+        disk: base.disk.map(|disk| disk.beside(outcome.measured.counts.bytes_in)),
+        ..base
+    };
+    document.load.max_records_per_s = outcome.max_records_per_s;
+    outcome::fill(&mut document, outcome, plan);
+    Run { document, latency: outcome.measured.latency.clone(), intervals: outcome.measured.intervals.clone() }
+}
+
+/// Computes percentiles and the verdict, and checks the limits.
+pub(super) fn judged(run: Run, slos: &[Slo]) -> Run {
+    let mut run = run.concluded();
+    run.document.slo = slo::judge(slos, &run.document);
+    run
+}

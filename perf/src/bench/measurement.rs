@@ -1,0 +1,212 @@
+//! One load from start to report. The load runs on other threads or hosts; the calling thread observes it.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+
+use super::cluster::Killer;
+use super::disk::SpaceGuard;
+use super::distributed::Role;
+use super::live_metrics::LiveMetrics;
+use super::profile::Profiler;
+use super::progress::PhaseDisplay;
+use super::remote::RemoteObserver;
+use super::resolve::ResolvedLoad;
+use super::target::Target;
+use super::watch::LocalObserver;
+use super::{BenchArgs, assemble, outcome};
+use crate::exit::sentence;
+use crate::load::{Outcome, PartialRun, Phase, Progress};
+use crate::report::Run;
+use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint};
+
+/// Updates beyond this backlog are not displayed, so a blocked terminal cannot stall the load. Reports lose nothing.
+const PROGRESS_QUEUE: usize = 64;
+
+/// The default of `--report-interval`.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The inputs of one load.
+#[derive(Clone, Copy)]
+pub(super) struct Measurement<'a> {
+    pub(super) args: &'a BenchArgs,
+    pub(super) settled: &'a ResolvedLoad,
+    pub(super) role: &'a Role,
+    pub(super) machine: &'a MachineFingerprint,
+    pub(super) broker: &'a BrokerFacts,
+    pub(super) profiler: Option<&'a Profiler>,
+    pub(super) metrics: Option<&'a LiveMetrics>,
+    pub(super) stop: &'a Arc<AtomicBool>,
+    /// Set if this process must delete the topics afterwards.
+    pub(super) owns_topics: &'a AtomicBool,
+    pub(super) run_id: &'a str,
+    /// The folder for interim reports.
+    pub(super) dir: &'a Path,
+}
+
+impl Measurement<'_> {
+    pub(super) fn run(self, target: &mut Target) -> anyhow::Result<(Run, Outcome)> {
+        let partial = &Mutex::new(PartialRun::new(&self.settled.plan));
+        let space = matches!(target, Target::Own { .. }).then(|| SpaceGuard::of(self.args));
+        let mut observer = RunObserver::new(self, target);
+        let outcome = std::thread::scope(|scope| {
+            let (updates, received) = sync_channel(PROGRESS_QUEUE);
+            let thread = std::thread::Builder::new().name("load".to_string());
+            let generator = thread.spawn_scoped(scope, move || self.drive(partial, space, &updates))?;
+            for progress in received {
+                observer.update(&progress);
+                observer.report_if_due(partial);
+            }
+            generator.join().map_err(|_| anyhow::anyhow!("the load generator panicked"))?
+        })?;
+        Ok((observer.finish(&outcome), outcome))
+    }
+
+    /// Runs the load, and does the work that must not miss an update or wait for the observer.
+    fn drive(
+        self,
+        partial: &Mutex<PartialRun>,
+        space: Option<SpaceGuard<'_>>,
+        updates: &SyncSender<Progress>,
+    ) -> anyhow::Result<Outcome> {
+        let mut shortage = None;
+        let mut on_progress = |progress: Progress| {
+            lock(partial).add(&progress);
+            if let Some(metrics) = self.metrics {
+                metrics.record(&progress);
+            }
+            if !matches!(progress.phase, Phase::Drain | Phase::ReadBack)
+                && let Some(error) = space.and_then(SpaceGuard::shortage)
+            {
+                shortage = Some(error);
+                self.stop.store(true, Ordering::Relaxed);
+            }
+            let _ = updates.try_send(progress);
+        };
+        let mut outcome =
+            self.role.drive(self.args, self.settled, self.stop, self.owns_topics, &mut on_progress)?;
+        outcome.failure = shortage.map(Into::into).or(outcome.failure);
+        Ok(outcome)
+    }
+}
+
+/// Writes the report and, in a worker, the result that `report merge` reads.
+pub(super) fn save(role: &Role, run: &Run, outcome: &Outcome, dir: &Path) -> anyhow::Result<()> {
+    run.write(dir)
+        .and_then(|()| role.save(run, outcome, dir))
+        .with_context(|| format!("cannot write the report to {}", dir.display()))
+}
+
+fn lock(partial: &Mutex<PartialRun>) -> MutexGuard<'_, PartialRun> {
+    partial.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Shows progress, samples the brokers and writes interim reports.
+struct RunObserver<'a> {
+    load: Measurement<'a>,
+    target: &'a mut Target,
+    local: LocalObserver,
+    remote: RemoteObserver,
+    killer: Killer<'a>,
+    durability: Option<DurabilityMode>,
+    phase: Option<Phase>,
+    display: Option<PhaseDisplay>,
+    /// The time of the last interim report, or else the start of the window.
+    reported: Option<Instant>,
+}
+
+impl<'a> RunObserver<'a> {
+    fn new(load: Measurement<'a>, target: &'a mut Target) -> RunObserver<'a> {
+        let plan = &load.settled.plan;
+        RunObserver {
+            load,
+            target,
+            local: LocalObserver::default(),
+            remote: RemoteObserver::new(load.args, plan),
+            killer: Killer { plan, done: None },
+            durability: None,
+            phase: None,
+            display: None,
+            reported: None,
+        }
+    }
+
+    fn update(&mut self, progress: &Progress) {
+        if self.phase != Some(progress.phase) {
+            self.end_phase();
+            self.start_phase(progress);
+        }
+        if self.load.settled.kill_one {
+            self.killer.look(progress, self.target);
+        }
+        self.local.tick(self.target);
+        if let Some(display) = &mut self.display {
+            display.update(progress);
+        }
+    }
+
+    fn start_phase(&mut self, progress: &Progress) {
+        if progress.phase == Phase::Measure {
+            self.reported = Some(Instant::now());
+            self.remote.window_started();
+            self.local.window_started(self.target, &self.load.args.data, progress.length, self.load.profiler);
+        }
+        self.phase = Some(progress.phase);
+        self.display = Some(PhaseDisplay::start(progress));
+    }
+
+    fn end_phase(&mut self) {
+        self.display = None;
+        if self.phase.take() == Some(Phase::Measure) {
+            self.remote.window_ended();
+            self.local.window_ended(self.target);
+        }
+    }
+
+    fn report_if_due(&mut self, partial: &Mutex<PartialRun>) {
+        let interval = self.load.args.report_interval.map_or(REPORT_INTERVAL, |interval| interval.0);
+        if interval.is_zero() || self.reported.is_none_or(|at| at.elapsed() < interval) {
+            return;
+        }
+        self.local.read_kernel_counters(self.target);
+        let outcome = lock(partial).outcome();
+        let mut run = self.report(&outcome);
+        run.document.partial_reasons = vec!["still running, or killed".to_string()];
+        let run = assemble::judged(run, &self.load.settled.slos);
+        if let Err(error) = save(self.load.role, &run, &outcome, self.load.dir) {
+            eprintln!("ringlog: {}; the run continues", sentence(&error));
+        }
+        self.reported = Some(Instant::now());
+    }
+
+    fn finish(mut self, outcome: &Outcome) -> Run {
+        self.end_phase();
+        self.remote.finish();
+        let mut run = self.report(outcome);
+        if self.load.settled.kill_one && self.killer.done.flatten().is_none() && !outcome.interrupted {
+            let reason = "no broker was killed: the run ended too early, or no partition leader was found";
+            run.document.validity.reasons.push(reason.to_string());
+        }
+        assemble::judged(run, &self.load.settled.slos)
+    }
+
+    fn report(&mut self, outcome: &Outcome) -> Run {
+        let Measurement { args, machine, broker, role, run_id, .. } = self.load;
+        let mut settled = self.load.settled.clone();
+        settled.plan.pace = outcome.pace;
+        let mut base = assemble::description(args, &settled, machine, broker, outcome);
+        base.run_id = run_id.to_string();
+        base.durability =
+            self.durability.get_or_insert_with(|| self.target.durability(&settled.plan)).clone().into();
+        self.local.annotate(&mut base);
+        let mut run = assemble::measured(base, &settled.plan, outcome);
+        run.document.failover = outcome::failover(outcome, self.killer.done.flatten());
+        self.remote.annotate(&mut run.document);
+        role.annotate(&mut run.document);
+        run
+    }
+}
