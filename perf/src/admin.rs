@@ -1,35 +1,49 @@
-//! Asking a running broker's admin endpoint (`admin.listen`).
+//! A client for a running broker's admin endpoint (`admin.listen`).
 
-use std::io::{Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use auth::rustls::{ClientConnection, StreamOwned};
+use auth::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::address::HTTPS;
 use crate::load::client::connect;
 use crate::security::SecurityArgs;
 
 /// How long the endpoint may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// No answer is longer, bytes.
-const ANSWER_BYTES_MAX: u64 = 256 << 20;
+/// The longest response that is read.
+const RESPONSE_BYTES_MAX: u64 = 256 << 20;
 
 /// No connection to an admin endpoint.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "cannot reach the admin endpoint at {at} ({source}); check that this is the broker's admin.listen address"
-)]
+#[error("cannot reach the admin endpoint at {at} ({source}); {advice}")]
 pub struct AdminUnreachable {
     at: String,
-    source: std::io::Error,
+    source: io::Error,
+    advice: &'static str,
+}
+
+/// A response whose status is not 200.
+#[derive(Debug, thiserror::Error)]
+#[error("the admin endpoint at {at} returned {line:.200}")]
+pub(crate) struct AdminStatus {
+    pub(crate) at: String,
+    pub(crate) line: String,
+}
+
+impl AdminStatus {
+    pub(crate) fn is_not_found(&self) -> bool {
+        self.line.starts_with("HTTP/1.1 404")
+    }
 }
 
 /// The body at a path of the endpoint at `HOST:PORT`.
 ///
 /// # Errors
-/// Nobody answers there, or not with 200.
+/// The endpoint is unreachable, or the status is not 200.
 pub fn get(at: &str, path: &str) -> anyhow::Result<String> {
     ask(at, &SecurityArgs::default(), "GET", path)
 }
@@ -48,46 +62,70 @@ pub(crate) fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
     labels.split(',').find_map(|label| label.strip_prefix(name)?.strip_prefix("=\"")?.strip_suffix('"'))
 }
 
-/// The body of the answer to a request. Where `at` begins with `https://`, `security` says whom to trust and what to show.
+/// Sends one request to the endpoint at `at` and returns the response body.
 ///
 /// # Errors
-/// As [`get`], and settings that are of no use.
+/// As [`get`], and invalid TLS settings.
 pub fn ask(at: &str, security: &SecurityArgs, method: &str, path: &str) -> anyhow::Result<String> {
-    let unreachable = |source| AdminUnreachable { at: at.to_owned(), source };
-    let (place, tls) = match at.strip_prefix(HTTPS) {
-        Some(place) => (place, Some(security.tls()?)),
-        None => (at, None),
-    };
-    let stream = connect(place, PATIENCE).map_err(unreachable)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {place}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-    );
-    let answer = match tls {
-        None => exchange(stream, &request),
-        Some(tls) => {
-            let host = place.rsplit_once(':').map_or(place, |(host, _)| host).trim_matches(['[', ']']);
-            exchange(
-                StreamOwned::new(ClientConnection::new(tls, host.to_owned().try_into()?)?, stream),
-                &request,
-            )
-        }
-    };
-    let answer = answer.map_err(unreachable)?;
-    let (head, body) =
-        answer.split_once("\r\n\r\n").context("the admin endpoint sent an invalid HTTP response")?;
-    anyhow::ensure!(
-        head.starts_with("HTTP/1.1 200"),
-        "the admin endpoint at {at} returned {}",
-        head.lines().next().unwrap_or_default()
-    );
-    Ok(body.to_owned())
+    AdminEndpoint::new(at, security)?.request(method, path)
 }
 
-fn exchange(mut stream: impl Read + Write, request: &str) -> std::io::Result<String> {
-    // In one piece: the endpoint reads once.
+/// An admin address and its TLS settings.
+#[derive(Debug)]
+pub(crate) struct AdminEndpoint {
+    at: String,
+    tls: Option<Arc<ClientConfig>>,
+}
+
+impl AdminEndpoint {
+    /// If `at` begins with `https://`, `security` supplies the trusted CAs and the client certificate.
+    pub(crate) fn new(at: &str, security: &SecurityArgs) -> anyhow::Result<Self> {
+        Ok(Self { at: at.to_owned(), tls: at.starts_with(HTTPS).then(|| security.tls()).transpose()? })
+    }
+
+    /// Returns the body of a successful response.
+    pub(crate) fn request(&self, method: &str, path: &str) -> anyhow::Result<String> {
+        let address = self.at.strip_prefix(HTTPS).unwrap_or(&self.at);
+        let stream = connect(address, TIMEOUT).map_err(|error| self.unreachable(error))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        let request = format!(
+            "{method} {path} HTTP/1.1\r\nHost: {address}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+        );
+        let response = match &self.tls {
+            None => exchange(stream, &request),
+            Some(tls) => {
+                let host =
+                    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+                let connection = ClientConnection::new(tls.clone(), host.to_owned().try_into()?)?;
+                exchange(StreamOwned::new(connection, stream), &request)
+            }
+        };
+        let response = response.map_err(|error| self.unreachable(error))?;
+        let (head, body) =
+            response.split_once("\r\n\r\n").context("the admin endpoint sent an invalid HTTP response")?;
+        if !head.starts_with("HTTP/1.1 200") {
+            let line = head.lines().next().unwrap_or_default().to_owned();
+            return Err(AdminStatus { at: self.at.clone(), line }.into());
+        }
+        Ok(body.to_owned())
+    }
+
+    fn unreachable(&self, error: io::Error) -> AdminUnreachable {
+        let advice = match error.kind() {
+            ErrorKind::InvalidData | ErrorKind::ConnectionReset if self.tls.is_some() => {
+                "check the CA and client certificate given with -X or --command-config"
+            }
+            _ => "check that this is the broker's admin.listen address",
+        };
+        // An expired read timeout is reported as "resource temporarily unavailable".
+        let source = if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error };
+        AdminUnreachable { at: self.at.clone(), source, advice }
+    }
+}
+
+fn exchange(mut stream: impl Read + Write, request: &str) -> io::Result<String> {
     stream.write_all(request.as_bytes())?;
-    let mut answer = String::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.take(RESPONSE_BYTES_MAX).read_to_string(&mut response)?;
+    Ok(response)
 }

@@ -28,13 +28,18 @@ pub(super) struct BrokerMetricsSnapshot {
 /// # Errors
 /// No answer, or one that is not our broker's.
 pub(super) fn look(address: &str) -> anyhow::Result<BrokerMetricsSnapshot> {
-    let mut look = BrokerMetricsSnapshot::default();
-    look.take_histograms(admin::get(address, "/histograms")?.as_bytes())?;
-    look.take_metrics(&admin::get(address, "/metrics")?);
-    Ok(look)
+    BrokerMetricsSnapshot::parse(&admin::get(address, "/histograms")?, &admin::get(address, "/metrics")?)
 }
 
 impl BrokerMetricsSnapshot {
+    /// Parses the bodies of `/histograms` and `/metrics`.
+    pub(super) fn parse(histograms: &str, metrics: &str) -> anyhow::Result<Self> {
+        let mut snapshot = Self::default();
+        snapshot.take_histograms(histograms.as_bytes())?;
+        snapshot.take_metrics(metrics);
+        Ok(snapshot)
+    }
+
     /// Takes an interval log with tags `CORE.API.STAGE` and `CORE.NAME`.
     fn take_histograms(&mut self, log: &[u8]) -> anyhow::Result<()> {
         let taken = hlog::read(log, |tag, _, one| {

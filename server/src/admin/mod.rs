@@ -7,6 +7,7 @@
 //! | `/health` | 200 and `ok`, or 503 and a list of faults |
 //! | `/histograms` | The histograms at full resolution, as an HdrHistogram interval log |
 //! | `/damage`, `/scrub`, `/clock` | Corrupt ranges, scrubber progress and clock status, one JSON object per line |
+//! | `/host` | Node id, cluster id, hardware and disk counters, as one JSON object |
 //! | `POST /clock/accept` | Confirms that the wall clock is correct after a jump |
 //!
 //! Each core copies its statistics to the [`AdminState`] four times per second, so the admin thread never touches a
@@ -20,6 +21,7 @@ mod corruption;
 mod group_metrics;
 mod health;
 mod histograms;
+mod host;
 mod http;
 mod process;
 mod scrape;
@@ -38,6 +40,7 @@ use crate::runtime::clock as clocks;
 use crate::tls::ReloadableTls;
 
 pub use brokers::ClusterView;
+pub use host::HostPage;
 pub use scrape::ScrapeResponse;
 pub use state::AdminState;
 
@@ -52,13 +55,14 @@ pub fn listen(
     addr: SocketAddr,
     keys: Option<Arc<ReloadableTls>>,
     board: Arc<AdminState>,
+    host: HostPage,
 ) -> std::io::Result<SocketAddr> {
     let listener = TcpListener::bind(addr)?;
     let bound = listener.local_addr()?;
     std::thread::Builder::new().name("admin".to_owned()).spawn(move || {
         for client in listener.incoming().flatten() {
             // A client that goes away is its own business.
-            let _ = serve(client, keys.as_deref(), &board);
+            let _ = serve(client, keys.as_deref(), &board, &host);
         }
     })?;
     Ok(bound)
@@ -91,20 +95,25 @@ type Page = (&'static str, &'static str, String);
 
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-fn serve(mut client: TcpStream, keys: Option<&ReloadableTls>, board: &AdminState) -> std::io::Result<()> {
+fn serve(
+    mut client: TcpStream,
+    keys: Option<&ReloadableTls>,
+    board: &AdminState,
+    host: &HostPage,
+) -> std::io::Result<()> {
     client.set_read_timeout(Some(PATIENCE))?;
     client.set_write_timeout(Some(PATIENCE))?;
-    let Some(keys) = keys else { return answer(&mut client, board) };
+    let Some(keys) = keys else { return answer(&mut client, board, host) };
     let tls = ServerConnection::new(keys.current()).map_err(std::io::Error::other)?;
     let mut client = StreamOwned::new(tls, http::DeadlineStream::new(client, PATIENCE));
-    answer(&mut client, board)?;
+    answer(&mut client, board, host)?;
     client.conn.send_close_notify();
     client.flush()
 }
 
-fn answer(client: &mut (impl Read + Write), board: &AdminState) -> std::io::Result<()> {
+fn answer(client: &mut (impl Read + Write), board: &AdminState, host: &HostPage) -> std::io::Result<()> {
     let asked = http::read(client, PATIENCE)?;
-    let (status, kind, body) = page(&asked, board)?;
+    let (status, kind, body) = page(&asked, board, host)?;
     let length = body.len();
     write!(
         client,
@@ -113,7 +122,7 @@ fn answer(client: &mut (impl Read + Write), board: &AdminState) -> std::io::Resu
     if asked.method == "HEAD" { Ok(()) } else { client.write_all(body.as_bytes()) }
 }
 
-fn page(asked: &http::HttpRequest, board: &AdminState) -> std::io::Result<Page> {
+fn page(asked: &http::HttpRequest, board: &AdminState, host: &HostPage) -> std::io::Result<Page> {
     let fine = |body: String| Ok(("200 OK", TEXT, body));
     match asked.path.as_str() {
         _ if asked.has_foreign_origin => {
@@ -129,6 +138,7 @@ fn page(asked: &http::HttpRequest, board: &AdminState) -> std::io::Result<Page> 
         }
         "/clock" => fine(clock::lines(&board.read())),
         "/histograms" => fine(histograms::render(&board.refresh().0)?),
+        "/host" => fine(host.render(board.cluster_id())),
         "/metrics" => fine(metrics(board)),
         "/damage" => fine(board.read().iter().map(|core| &*core.damage).collect()),
         "/scrub" => fine(corruption::scrub_lines(&board.read())),
@@ -138,7 +148,8 @@ fn page(asked: &http::HttpRequest, board: &AdminState) -> std::io::Result<Page> 
             Ok((status, TEXT, health.text()))
         }
         _ => {
-            let paths = "not found; try /, /metrics, /health, /histograms, /damage, /scrub or /clock\n";
+            let paths =
+                "not found; try /, /metrics, /health, /histograms, /host, /damage, /scrub or /clock\n";
             Ok(("404 Not Found", TEXT, paths.to_owned()))
         }
     }

@@ -1,6 +1,6 @@
 //! Where cores leave their numbers for others to read.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use engine::base::{ClockReport, Instant};
 use engine::metadata::Position;
@@ -72,6 +72,7 @@ pub struct AdminState {
     lag: ScrapeExchange,
     clock: ClockAcceptance,
     standing: Arc<DirectoryStatus>,
+    cluster_id: OnceLock<String>,
 }
 
 impl AdminState {
@@ -83,7 +84,13 @@ impl AdminState {
             lag: ScrapeExchange::new(cores),
             clock: ClockAcceptance::new(cores),
             standing,
+            cluster_id: OnceLock::new(),
         }
+    }
+
+    /// The cluster id, once a core has published its statistics.
+    pub(super) fn cluster_id(&self) -> Option<&str> {
+        self.cluster_id.get().map(String::as_str)
     }
 
     /// What is known of the data directory.
@@ -96,6 +103,9 @@ impl AdminState {
     /// nobody.
     pub fn publish(&self, core: &Core, connections: usize) {
         let Ok(mut report) = self.cores[usize::from(core.id.0)].try_lock() else { return };
+        if core.id.0 == 0 {
+            self.cluster_id.get_or_init(|| core.node.cluster_name());
+        }
         report.at = clock::monotonic();
         report.busy_nanos = thread_cpu_nanos();
         report.counters.clear();

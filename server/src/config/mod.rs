@@ -85,7 +85,13 @@ pub struct Config {
     pub journal_files: usize,
     /// `admin.listen`.
     pub admin: Option<SocketAddr>,
+    /// Supplies the hardware description of the admin endpoint's `/host`. The binary sets it to the load generator's
+    /// own probe, which this crate cannot depend on.
+    pub host_probe: Option<HostProbe>,
 }
+
+/// Describes this machine and the disk that holds the given data directory.
+pub type HostProbe = fn(&std::path::Path) -> serde_json::Value;
 
 impl Default for Config {
     fn default() -> Config {
@@ -203,6 +209,7 @@ impl Config {
             journal_files: number("journal.files") as usize,
             // Empty is no address, and all others were checked.
             admin: engine::config::address(&text("admin.listen")),
+            host_probe: None,
             broker,
         })
     }

@@ -249,7 +249,9 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
     }
     let watchman = DataDirMonitor::begin(data.clone(), cores.len(), standing.clone())?;
     let listen = |addr| {
-        admin::listen(addr, shared.keys.admin.clone(), board)
+        let Config { broker, host_probe, .. } = &shared.config;
+        let host = admin::HostPage { node_id: broker.node_id.0, data_dir: data.clone(), probe: *host_probe };
+        admin::listen(addr, shared.keys.admin.clone(), board, host)
             .map_err(|e| StartError::port("admin.listen", addr, &e))
     };
     let admin = shared.config.admin.map(listen).transpose()?;

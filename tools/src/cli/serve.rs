@@ -97,7 +97,7 @@ pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
     if args.stop_at_eof {
         std::thread::Builder::new().name("stdin".to_string()).spawn(stop_at_eof)?;
     }
-    Ok(server::run(config)?)
+    Ok(server::run(Config { host_probe: Some(perf::bench::remote::probe_host), ..config })?)
 }
 
 /// Waits for the end of standard input, then asks this process to stop as a signal would.

@@ -1,0 +1,33 @@
+//! Both ends of the admin endpoint's `/host` page.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use crate::bench::disk_stats::DiskCounters;
+use crate::report::data::MachineFingerprint;
+use crate::report::machine;
+
+/// The response to `/host`.
+#[derive(Debug, Deserialize)]
+pub(super) struct HostResponse {
+    pub(super) node_id: i32,
+    pub(super) cluster_id: Option<String>,
+    pub(super) host: Option<HostSnapshot>,
+}
+
+/// A broker's hardware and its cumulative disk counters.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct HostSnapshot {
+    pub(super) machine: MachineFingerprint,
+    /// `None` if the data directory is not on a block device.
+    pub(super) disk: Option<DiskCounters>,
+}
+
+/// Describes this machine and the disk of `data_dir`. A broker serves the result, so that local and remote brokers
+/// are described by the same code and have comparable hardware ids.
+pub fn probe_host(data_dir: &Path) -> serde_json::Value {
+    // Boot parameters can hold provisioning secrets, and the admin endpoint may be unauthenticated.
+    let machine = MachineFingerprint { kernel_command_line: String::new(), ..machine::fingerprint(data_dir) };
+    serde_json::json!(HostSnapshot { machine, disk: DiskCounters::of_this_process(data_dir) })
+}

@@ -1,0 +1,168 @@
+//! The cluster of a run with `--brokers`, as it describes itself.
+
+use serde::{Deserialize, Serialize};
+
+use super::data::{Acks, DiskUse, DurabilityMode, MachineFingerprint};
+use super::disk::per_s;
+use super::stages::BrokerStages;
+use super::units;
+
+/// A cluster that the benchmark did not start.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RemoteCluster {
+    /// The cluster id from Metadata.
+    pub cluster_id: Option<String>,
+    /// The effective settings of the run's topics.
+    pub topic: TopicDurability,
+    /// The brokers, by id.
+    pub brokers: Vec<RemoteBroker>,
+    /// What could not be learned about the cluster, and why.
+    pub notes: Vec<String>,
+}
+
+/// The settings that decide what an acknowledgement means. Where topics differ, each is the weakest value. `None` if the
+/// broker did not report it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TopicDurability {
+    /// The number of replicas of a partition.
+    pub replication_factor: Option<i64>,
+    /// `min.insync.replicas`.
+    pub min_insync_replicas: Option<i64>,
+    /// `flush.messages`.
+    pub flush_messages: Option<i64>,
+    /// `flush.ms`.
+    pub flush_ms: Option<i64>,
+}
+
+/// One broker of a remote cluster. All but its id and address come from Ringlog's admin endpoint.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RemoteBroker {
+    /// Its node id.
+    pub id: i32,
+    /// Its advertised address.
+    pub address: String,
+    /// The address of its admin endpoint.
+    pub admin: Option<String>,
+    /// Product and version, for example `ringlog 0.1.0 (a1b2c3d)`.
+    pub version: Option<String>,
+    /// Its hardware.
+    pub machine: Option<MachineFingerprint>,
+    /// CPU time of its process during the measurement.
+    pub cpu_seconds: Option<f64>,
+    /// Its resident memory at the last sample.
+    pub rss_bytes: Option<u64>,
+    /// Its stage latencies and per-core CPU utilization.
+    pub stages: Option<BrokerStages>,
+    /// The disk that holds its data directory.
+    pub disk: Option<DiskUse>,
+    /// What is missing, and why.
+    pub note: Option<String>,
+}
+
+impl TopicDurability {
+    /// The name and displayed value of each setting.
+    pub(super) fn rows(&self) -> [(&'static str, String); 4] {
+        let text = |value| match value {
+            None => "unknown".to_string(),
+            Some(i64::MAX) => "never".to_string(),
+            Some(number) => number.to_string(),
+        };
+        [
+            ("replication factor", text(self.replication_factor)),
+            ("min.insync.replicas", text(self.min_insync_replicas)),
+            ("flush.messages", text(self.flush_messages)),
+            ("flush.ms", text(self.flush_ms)),
+        ]
+    }
+}
+
+impl RemoteBroker {
+    /// The highest CPU utilization among its cores.
+    pub(super) fn busiest_core(&self) -> Option<f64> {
+        self.stages.as_ref()?.cores.iter().map(|core| core.busy_share).reduce(f64::max)
+    }
+
+    /// The write rate of its process, or of the whole disk if the kernel does not account for processes.
+    pub(super) fn written_mb_per_s(&self) -> Option<f64> {
+        let disk = self.disk.as_ref()?;
+        Some(per_s(disk.broker_written_bytes.unwrap_or(disk.total.written_bytes), disk.window_s) / 1e6)
+    }
+
+    /// The p99 of one stage of Produce requests.
+    pub(super) fn produce_p99_us(&self, stage: &str) -> Option<f64> {
+        self.stages
+            .as_ref()?
+            .time_us
+            .iter()
+            .find(|time| time.api == "produce" && time.stage == stage)?
+            .figures
+            .p99
+    }
+
+    /// Its main figures in one line; `None` if it has none.
+    pub(super) fn sentence(&self) -> Option<String> {
+        let parts = [
+            self.version.clone(),
+            self.machine.as_ref().map(MachineFingerprint::size),
+            Some(format!("busiest core {}", units::percent(self.busiest_core()?))),
+            self.written_mb_per_s().map(|rate| format!("disk {} MB/s", units::significant(rate))),
+            self.produce_p99_us("flush").map(|us| format!("flush p99 {}", units::latency((us * 1e3) as u64))),
+        ];
+        Some(format!("broker {}: {}", self.id, parts.into_iter().flatten().collect::<Vec<_>>().join(" · ")))
+    }
+}
+
+impl RemoteCluster {
+    /// What an acknowledgement means under the topic settings. Without `flush.messages` it is unknown: brokers that
+    /// lack the setting have flush rules of their own.
+    pub fn durability(&self, acks: Acks) -> DurabilityMode {
+        let flush_ms = self.topic.flush_ms.unwrap_or(i64::MAX);
+        // Kafka applies flush.ms in a background task, so there even 0 does not delay the acknowledgement.
+        let is_ringlog = self.versions().is_some();
+        match self.topic.flush_messages {
+            Some(1) => DurabilityMode::Flushed { acks },
+            Some(_) if is_ringlog && flush_ms == 0 => DurabilityMode::Flushed { acks },
+            Some(flush_messages @ 2..) => DurabilityMode::Relaxed { acks, flush_messages, flush_ms },
+            _ => DurabilityMode::Unknown { acks },
+        }
+    }
+
+    /// The distinct versions of the brokers; `None` if none is known.
+    pub fn versions(&self) -> Option<String> {
+        let mut versions: Vec<&str> =
+            self.brokers.iter().filter_map(|broker| broker.version.as_deref()).collect();
+        versions.sort_unstable();
+        versions.dedup();
+        if versions.len() > 1 {
+            // A broker whose admin endpoint is unavailable is known only by its product name.
+            versions.retain(|version| version.contains(' '));
+        }
+        (!versions.is_empty()).then(|| versions.join(", "))
+    }
+
+    /// The cluster's size and the topic settings in one line.
+    pub(super) fn sentence(&self) -> String {
+        let size = (!self.brokers.is_empty()).then(|| units::counted(self.brokers.len() as u64, "broker"));
+        let settings = self.topic.rows().map(|(name, value)| format!("{name} {value}"));
+        size.into_iter().chain(settings).collect::<Vec<_>>().join(" · ")
+    }
+
+    /// The notes of the cluster and its brokers. Brokers with the same note share a line.
+    pub(super) fn all_notes(&self) -> Vec<String> {
+        let mut grouped: Vec<(&str, Vec<String>)> = Vec::new();
+        for broker in &self.brokers {
+            let Some(note) = broker.note.as_deref() else { continue };
+            match grouped.iter_mut().find(|(known, _)| *known == note) {
+                Some((_, ids)) => ids.push(broker.id.to_string()),
+                None => grouped.push((note, vec![broker.id.to_string()])),
+            }
+        }
+        let of_brokers = grouped.iter().map(|(note, ids)| {
+            format!("{} {}: {note}", if ids.len() == 1 { "broker" } else { "brokers" }, ids.join(", "))
+        });
+        self.notes.iter().cloned().chain(of_brokers).collect()
+    }
+}
