@@ -11,7 +11,7 @@ const EVERY: Duration = Duration::from_secs(1);
 /// A look that comes this much early counts: the watcher turns four times a second.
 const EARLY: Duration = Duration::from_millis(130);
 
-/// More are not kept: an hour of every kind.
+/// An hour of every kind. Beyond it, the resolution is halved.
 const MARKS_MAX: usize = 5 * 3_600;
 
 /// Counters of all cores together, by kind.
@@ -22,6 +22,7 @@ type Counts = [f64; BrokerEventKind::ALL.len()];
 pub(super) struct BrokerEventSampler {
     address: String,
     began: Instant,
+    period: Duration,
     last: Duration,
     counts: Counts,
     found: Vec<BrokerEvent>,
@@ -35,6 +36,7 @@ impl BrokerEventSampler {
         Some(BrokerEventSampler {
             address: address.to_string(),
             began,
+            period: EVERY,
             last: Duration::ZERO,
             counts,
             found: Vec::new(),
@@ -43,7 +45,7 @@ impl BrokerEventSampler {
 
     /// Looks, if it is time.
     pub(super) fn tick(&mut self) {
-        if self.began.elapsed() + EARLY >= self.last + EVERY {
+        if self.began.elapsed() + EARLY >= self.last + self.period {
             self.look();
         }
     }
@@ -64,11 +66,31 @@ impl BrokerEventSampler {
         let (start_s, length_s) = (self.last.as_secs_f64(), (now - self.last).as_secs_f64());
         for (index, kind) in BrokerEventKind::ALL.into_iter().enumerate() {
             let count = (counts[index] - self.counts[index]).max(0.0) as u64;
-            if count > 0 && self.found.len() < MARKS_MAX {
+            if count > 0 {
                 self.found.push(BrokerEvent { kind, start_s, length_s, count });
             }
         }
         (self.last, self.counts) = (now, counts);
+        while self.found.len() > MARKS_MAX {
+            self.coarsen();
+        }
+    }
+
+    /// Doubles the period and merges the events of one kind that then share a period.
+    fn coarsen(&mut self) {
+        self.period *= 2;
+        let slot =
+            |event: &BrokerEvent| ((event.start_s / self.period.as_secs_f64()) as u64, event.kind as u8);
+        self.found.sort_by_key(slot);
+        self.found.dedup_by(|later, kept| {
+            let merges = slot(later) == slot(kept);
+            if merges {
+                kept.count += later.count;
+                kept.length_s = later.start_s + later.length_s - kept.start_s;
+            }
+            merges
+        });
+        self.found.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
     }
 }
 
@@ -108,6 +130,7 @@ mod tests {
         let mut marking = BrokerEventSampler {
             address: String::new(),
             began: Instant::now(),
+            period: EVERY,
             last: Duration::ZERO,
             counts: before,
             found: Vec::new(),
@@ -117,5 +140,14 @@ mod tests {
         marking.take(Duration::from_secs(2), counts(&PAGE.replace("core=\"1\"} 4", "core=\"1\"} 6")));
         let mark = BrokerEvent { kind: BrokerEventKind::Checkpoint, start_s: 1.0, length_s: 1.0, count: 2 };
         assert_eq!(marking.found, [mark]);
+
+        (marking.counts, marking.found) = ([0.0; 5], Vec::new());
+        (1..=8_000).for_each(|second| marking.take(Duration::from_secs(2 + second), [second as f64; 5]));
+        assert!(marking.found.len() <= MARKS_MAX);
+        assert_eq!(
+            marking.found.iter().map(|event| event.count).sum::<u64>(),
+            40_000,
+            "a long run loses no event"
+        );
     }
 }

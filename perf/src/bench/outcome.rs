@@ -1,4 +1,4 @@
-//! What the load measured → the parts of the report.
+//! Converts the measurements of a load into sections of the report.
 
 use super::cpu_stats::CpuInterference;
 use crate::load::Outcome;
@@ -8,8 +8,59 @@ use crate::load::warm::WarmWindow;
 use crate::report::cluster::{Failover, KilledBroker};
 use crate::report::data;
 use crate::report::data::CheckVerdict;
-use crate::report::json::{Check, Percentiles, Rates, Transactions, Validity};
+use crate::report::generator::GeneratorThread;
+use crate::report::groups::ConsumerGroups;
+use crate::report::json::{Check, Percentiles, Rates, RunReport, Transactions, Validity};
 use crate::report::validity::{is_late, is_taken, kept_up};
+
+/// A thread that works for this share of the time has no headroom for bursts, so requests queue in the generator.
+const SATURATED_SHARE: f64 = 0.9;
+
+/// Sets the sections on the generator's threads and the consumer groups, and adds the reasons for a partial result.
+pub(super) fn fill(report: &mut RunReport, outcome: &Outcome, plan: &Plan) {
+    let threads = outcome.threads.iter().map(|thread| GeneratorThread {
+        worker: thread.worker as u32,
+        cpu: thread.cpu.map(|cpu| cpu as u32),
+        busy_share: thread.busy_share,
+        cpu_seconds: thread.cpu_seconds,
+    });
+    report.generator.threads = threads.collect();
+    report.generator.bottleneck = is_saturated(outcome);
+    report.consumer_groups = consumer_groups(outcome, plan);
+    report.partial_reasons.extend(missing_workers(outcome));
+    if report.partial_reasons.is_empty() {
+        let failed = outcome.failure.as_ref().map(|_| "stopped by an error");
+        report
+            .partial_reasons
+            .extend(failed.or(outcome.interrupted.then_some("interrupted")).map(str::to_string));
+    }
+}
+
+/// Threads share no work, so one saturated thread is enough to limit the load.
+fn is_saturated(outcome: &Outcome) -> bool {
+    outcome.threads.iter().any(|thread| thread.busy_share >= SATURATED_SHARE)
+}
+
+fn missing_workers(outcome: &Outcome) -> Option<String> {
+    let indexes: Vec<String> = outcome.missing_workers.iter().map(usize::to_string).collect();
+    let noun = if indexes.len() == 1 { "worker" } else { "workers" };
+    (!indexes.is_empty()).then(|| format!("no result from {noun} {}", indexes.join(", ")))
+}
+
+fn consumer_groups(outcome: &Outcome, plan: &Plan) -> Option<ConsumerGroups> {
+    let stats = outcome.groups.as_ref()?;
+    Some(ConsumerGroups {
+        protocol: plan.membership?.protocol.to_string(),
+        commits: stats.commit.len(),
+        commit_errors: stats.commit_errors,
+        commit_us: Percentiles::of(Some(&stats.commit)),
+        join_us: Percentiles::of(Some(&stats.join)),
+        rebalance_pauses: stats.rebalance_pause.len(),
+        rebalance_pause_us: Percentiles::of(Some(&stats.rebalance_pause)),
+        coordinator_changes: stats.coordinator_changes,
+        lag_records: Percentiles::plain(Some(&stats.lag)),
+    })
+}
 
 /// The warm-up as reports have it.
 pub(super) fn warm_up(outcome: &Outcome, plan: &Plan) -> Option<data::WarmUpFacts> {
@@ -64,8 +115,10 @@ pub(super) fn transactions(outcome: &Outcome, plan: &Plan) -> Option<Transaction
 }
 
 pub(super) fn data_check(outcome: &Outcome) -> Check {
+    let is_complete =
+        outcome.checked && outcome.findings.unchecked == 0 && outcome.missing_workers.is_empty();
     Check {
-        verdict: if outcome.checked { CheckVerdict::Passed } else { CheckVerdict::NotChecked },
+        verdict: if is_complete { CheckVerdict::Passed } else { CheckVerdict::NotChecked },
         sent: outcome.records_sent,
         acked: outcome.records_acked,
         found: outcome.findings,
@@ -92,15 +145,17 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
         planned if open && planned > 0 => counts.records_in as f64 / planned as f64,
         _ => 1.0,
     };
-    let mut reasons = Vec::new();
+    let mut reasons = Vec::from_iter(missing_workers(outcome));
     if is_late(late_share) && open {
         reasons.push(format!(
             "{:.1} % of sends were more than 1 ms behind schedule: the generator could not keep up",
             late_share * 100.0
         ));
     }
-    if !kept_up(achieved_share) && !outcome.interrupted {
-        let why = if achieved_share < 1.0 {
+    if !kept_up(achieved_share) && !outcome.interrupted && outcome.missing_workers.is_empty() {
+        let why = if achieved_share < 1.0 && is_saturated(outcome) {
+            "the load generator was saturated"
+        } else if achieved_share < 1.0 {
             "the broker could not keep up"
         } else {
             "a backlog from the warm-up was cleared during the measurement"

@@ -183,7 +183,10 @@ pub struct LoadSettings {
     /// What was added to each round trip between the load and the broker, in milliseconds.
     #[serde(default)]
     pub rtt_ms: f64,
-    /// Partitions of the topic.
+    /// The number of topics.
+    #[serde(default = "one_topic")]
+    pub topics: u32,
+    /// Partitions of each topic.
     pub partitions: u32,
     /// Producer connections.
     pub producers: u32,
@@ -215,7 +218,21 @@ pub struct LoadSettings {
     pub seed: u64,
 }
 
+fn one_topic() -> u32 {
+    1
+}
+
 impl LoadSettings {
+    /// `6 partitions`, or `20 topics × 6 partitions`.
+    #[must_use]
+    pub fn layout(&self) -> String {
+        let partitions = units::counted(self.partitions.into(), "partition");
+        match self.topics {
+            1 => partitions,
+            topics => format!("{} × {partitions}", units::counted(topics.into(), "topic")),
+        }
+    }
+
     /// Transactions and security for a line of words, each behind ` · `; empty for a load without them.
     #[must_use]
     pub fn extras(&self) -> String {
@@ -244,7 +261,7 @@ pub enum DurabilityMode {
         /// Effective `flush.ms`.
         flush_ms: i64,
     },
-    /// A broker that is not ours: only its answer was seen.
+    /// The broker did not report its flush settings.
     Unknown {
         /// What the producers waited for.
         acks: Acks,
@@ -323,10 +340,13 @@ pub struct BrokerFacts {
 }
 
 impl BrokerFacts {
+    /// The name of a broker that could not be identified.
+    pub const UNKNOWN: &str = "unknown";
+
     /// What is known of a broker that this run did not start.
     pub fn foreign(address: impl Into<String>) -> Self {
         Self {
-            name: "unknown".to_string(),
+            name: Self::UNKNOWN.to_string(),
             address: address.into(),
             pid: None,
             cores: Vec::new(),
@@ -342,6 +362,7 @@ impl BrokerFacts {
 
 /// The machine, as far as it can change a figure. Filled by [`super::machine::fingerprint`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct MachineFingerprint {
     /// Eight hexadecimal digits over what must be equal for two runs to be comparable.
     pub hardware_id: String,
@@ -381,6 +402,13 @@ pub struct MachineFingerprint {
     pub kernel_command_line: String,
 }
 
+impl MachineFingerprint {
+    /// `8 CPUs, 32 GiB`.
+    pub(super) fn size(&self) -> String {
+        format!("{}, {}", units::counted(self.cores.into(), "CPU"), units::bytes(self.memory_bytes))
+    }
+}
+
 /// One limit and whether it held.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SloResult {
@@ -402,7 +430,7 @@ pub enum CheckVerdict {
     Passed,
     /// Some record was lost, duplicated, reordered or changed.
     Failed,
-    /// Nothing was read back.
+    /// Nothing was read back, or only a part could be verified and that part had no fault.
     #[default]
     NotChecked,
 }

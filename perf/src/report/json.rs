@@ -14,7 +14,10 @@ use super::data::{
     BrokerFacts, CheckVerdict, DiskUse, DurabilityMode, FloorRatio, Floors, Interval, LatencySet,
     LoadSettings, MachineFingerprint, Profile, Setting, SetupTimes, SloResult, Verdict, WarmUpFacts,
 };
+use super::generator::GeneratorFacts;
+use super::groups::ConsumerGroups;
 use super::quantile::{LADDER, carried_ns};
+use super::remote::RemoteCluster;
 use super::units;
 use crate::load::check::DataCheckCounts;
 
@@ -37,8 +40,11 @@ pub struct RunReport {
     pub warm_up_s: f64,
     /// Its windows, where a rule ended it.
     pub warm_up: Option<WarmUpFacts>,
-    /// True when the run was interrupted: figures cover what was measured until then.
+    /// Whether the figures cover only a part of the planned run.
     pub partial: bool,
+    /// Why the report is partial, for example `interrupted`.
+    #[serde(default)]
+    pub partial_reasons: Vec<String>,
     /// `valid`, `invalid` or `data_check_failed`.
     pub verdict: Verdict,
     /// The command that repeats the run.
@@ -66,6 +72,15 @@ pub struct RunReport {
     /// What was committed, and what that cost; `None` without transactions.
     #[serde(default)]
     pub transactions: Option<Transactions>,
+    /// Commits, lag and rebalances; `None` unless consumers joined groups.
+    #[serde(default)]
+    pub consumer_groups: Option<ConsumerGroups>,
+    /// The generator's threads and workers.
+    #[serde(default)]
+    pub generator: GeneratorFacts,
+    /// The cluster of a run with `--brokers`.
+    #[serde(default)]
+    pub remote: Option<RemoteCluster>,
     /// The data check.
     pub check: Check,
     /// Whether the generator kept its plan.
@@ -96,6 +111,30 @@ pub struct RunReport {
     pub settings: Vec<Setting>,
     /// The window cut into intervals.
     pub intervals: Vec<IntervalDocument>,
+}
+
+impl RunReport {
+    /// The effective value of a setting, such as `load.threads`.
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.iter().find(|setting| setting.name == name).map(|setting| setting.value.as_str())
+    }
+
+    /// Why the report is partial; `None` if it is complete.
+    pub fn partial_reason(&self) -> Option<String> {
+        let reasons = &self.partial_reasons;
+        self.partial.then(|| if reasons.is_empty() { "interrupted".to_string() } else { reasons.join("; ") })
+    }
+
+    /// Caveats that do not affect the verdict.
+    pub(super) fn caveats(&self) -> Vec<String> {
+        let clock = self.generator.clock_note().filter(|_| self.end_to_end_us.is_some());
+        let omb = self.setting("load.omb-revision").map(|_| {
+            "this OpenMessaging workload ran with its own topics and subscriptions; older reports, which lack \
+             load.omb-revision, used one topic and no consumer groups"
+                .to_string()
+        });
+        clock.into_iter().chain(omb).collect()
+    }
 }
 
 /// Transactions whose commits were answered within the window.
@@ -281,6 +320,28 @@ pub struct Check {
     /// What became of them.
     #[serde(flatten)]
     pub found: DataCheckCounts,
+}
+
+impl Check {
+    /// Whether the check began and found no fault, but could not cover every record.
+    pub fn is_incomplete(&self) -> bool {
+        self.verdict == CheckVerdict::NotChecked && (self.found.read > 0 || self.found.unchecked > 0)
+    }
+
+    /// The nonzero counts that are not faults, such as `12 expired`.
+    pub(super) fn other_counts(&self) -> Vec<String> {
+        let DataCheckCounts { expired, redelivered, foreign, unchecked, .. } = self.found;
+        [
+            (expired, "expired"),
+            (redelivered, "redelivered"),
+            (foreign, "from other clients"),
+            (unchecked, "unchecked"),
+        ]
+        .into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, name)| format!("{} {name}", units::grouped(count)))
+        .collect()
+    }
 }
 
 /// Whether the run counts.

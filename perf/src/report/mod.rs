@@ -11,11 +11,14 @@
 pub mod calendar;
 pub mod cluster;
 pub mod command;
+mod compare_command;
 pub mod curve;
 pub mod data;
 pub mod disk;
 pub mod floors;
 pub(crate) mod folder;
+pub mod generator;
+pub mod groups;
 pub mod hlog;
 pub mod json;
 pub mod live;
@@ -23,10 +26,14 @@ pub mod machine;
 pub mod page;
 pub mod profile;
 pub mod quantile;
+pub mod remote;
 pub mod run;
 #[cfg(feature = "sample-reports")]
 pub mod sample;
+#[cfg(feature = "sample-reports")]
+pub mod sample_distributed;
 pub mod stages;
+pub mod suggestion;
 pub mod summary;
 pub mod terminal;
 pub mod units;

@@ -46,6 +46,7 @@ impl Run {
             (_, false) => Verdict::Invalid,
             _ => Verdict::Valid,
         };
+        self.document.partial |= !self.document.partial_reasons.is_empty();
         self.document.produce = Produce::of(&self.latency);
         self.document.end_to_end_us = Percentiles::of(self.latency.end_to_end.as_ref());
         self.document.fetch_us = Percentiles::of(self.latency.fetch.as_ref());
@@ -70,6 +71,10 @@ impl Run {
     pub fn write(&self, dir: &Path) -> io::Result<()> {
         fs::create_dir_all(dir)?;
         Run::claim_files(dir)?;
+        folder::publish(dir, |staging| self.write_files(staging))
+    }
+
+    fn write_files(&self, dir: &Path) -> io::Result<()> {
         let mut text = serde_json::to_string_pretty(&self.document).map_err(io::Error::other)?;
         text.push('\n');
         fs::write(dir.join("report.json"), text)?;
@@ -147,7 +152,7 @@ pub enum ReadRunError {
 
 /// True when the folder holds a run.
 pub fn is_run(dir: &Path) -> bool {
-    dir.join("report.json").is_file()
+    folder::current(dir, "report.json").is_file()
 }
 
 /// Reads a run folder.
@@ -155,7 +160,15 @@ pub fn is_run(dir: &Path) -> bool {
 /// # Errors
 /// A missing, oversized or foreign file, a damaged log entry, or files that do not belong together.
 pub fn read(dir: &Path) -> Result<Run, ReadRunError> {
-    let path = dir.join("report.json");
+    match read_once(dir) {
+        // A running benchmark may have replaced the files between the two reads.
+        Err(ReadRunError::Disagree { .. } | ReadRunError::Read { .. }) => read_once(dir),
+        result => result,
+    }
+}
+
+fn read_once(dir: &Path) -> Result<Run, ReadRunError> {
+    let path = folder::current(dir, "report.json");
     let document: RunReport = serde_json::from_slice(&bytes(&path, REPORT_BYTES_MAX)?)
         .map_err(|source| ReadRunError::NotAReport { path: path.clone(), source })?;
     if document.schema_version != SCHEMA_VERSION {
@@ -178,7 +191,7 @@ pub fn read(dir: &Path) -> Result<Run, ReadRunError> {
             latency: LatencySet::default(),
         })
         .collect();
-    let path = dir.join("latency.hlog");
+    let path = folder::current(dir, "latency.hlog");
     let log = bytes(&path, HLOG_BYTES_MAX)?;
     let latency =
         add_log(&log, &mut intervals).map_err(|(entry, reason)| ReadRunError::Log { path, entry, reason })?;

@@ -52,7 +52,7 @@ fn warm_up() -> data::WarmUpFacts {
 }
 
 /// Times as they often spread about their median.
-fn spread(p50: f64, count: u64) -> Percentiles {
+pub(super) fn spread(p50: f64, count: u64) -> Percentiles {
     Percentiles {
         count,
         mean: rounded(p50 * 1.2),
@@ -139,6 +139,10 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         warm_up_s: 5.0,
         warm_up: Some(warm_up()),
         partial: false,
+        partial_reasons: Vec::new(),
+        consumer_groups: None,
+        generator: Default::default(),
+        remote: None,
         verdict: Verdict::Valid,
         command_line: "ringlog bench --duration 30s --rate 20000 --record-size 1024 --batch-size 16384 \
                        --partitions 16 --producers 8 --consumers 2 --acks all --seed 7"
@@ -472,6 +476,7 @@ fn load() -> LoadSettings {
         batch_bytes: 16 << 10,
         linger_ms: 0.5,
         rtt_ms: 0.0,
+        topics: 1,
         partitions: 16,
         producers: 8,
         consumers: 2,

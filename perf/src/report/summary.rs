@@ -8,8 +8,10 @@ use super::Run;
 use super::cluster::sentences;
 use super::data::{CheckVerdict, LatencySet, OTHERS_SHARE_MAX};
 use super::disk::per_s;
+use super::groups::ConsumerGroups;
 use super::json::{Percentiles, RunReport, Transactions};
 use super::quantile::{LADDER, carried_ns};
+use super::remote::{RemoteBroker, RemoteCluster};
 use super::{terminal, units, validity};
 
 /// Prints [`summary`] to standard output.
@@ -21,6 +23,24 @@ pub fn print_summary(run: &Run) {
 /// of `kafka-producer-perf-test`, so that figures can be set beside older ones. A percentile that
 /// the samples do not carry is `-`.
 pub fn summary(run: &Run) -> String {
+    let mut out = figures(run);
+    let document = &run.document;
+    verdict(&mut out, document);
+    generator(&mut out, document);
+    remote(&mut out, document);
+    sentences(document).iter().for_each(|sentence| line(&mut out, sentence));
+    let remote_notes = document.remote.iter().flat_map(RemoteCluster::all_notes);
+    remote_notes.chain(document.caveats()).for_each(|note| line(&mut out, &format!("note: {note}")));
+    shares(&mut out, document);
+    perf_test_line(&mut out, run);
+    if let Some(rest) = validity::rest(document) {
+        out.push_str(&rest.text());
+    }
+    out
+}
+
+/// The start of [`summary`]: latencies, throughput and the data check, without verdict or advice.
+pub fn figures(run: &Run) -> String {
     let mut out = String::new();
     let document = &run.document;
     table(&mut out, &run.latency);
@@ -28,19 +48,41 @@ pub fn summary(run: &Run) -> String {
     for (name, figures, meaning) in document.transactions.iter().flat_map(Transactions::rows) {
         row(&mut out, name, figures, meaning);
     }
+    for (_, name, figures, meaning) in document.consumer_groups.iter().flat_map(ConsumerGroups::rows) {
+        row(&mut out, name, figures, meaning);
+    }
     throughput(&mut out, document);
     if let Some(transactions) = &document.transactions {
-        let _ = writeln!(out, " txn {}", transactions.sentence());
+        line(&mut out, &format!("txn {}", transactions.sentence()));
+    }
+    if let Some(groups) = &document.consumer_groups {
+        line(&mut out, &format!("groups: {}", groups.sentence()));
+        groups.lag_sentence().iter().for_each(|lag| line(&mut out, &format!("lag: {lag}")));
     }
     disk(&mut out, document);
     check(&mut out, document);
-    sentences(document).iter().for_each(|line| out.push_str(&format!(" {line}\n")));
-    shares(&mut out, document);
-    perf_test_line(&mut out, run);
-    if let Some(rest) = validity::rest(document) {
-        out.push_str(&rest.text());
-    }
     out
+}
+
+/// Appends a line. Its text may come from another host, which must not be able to control the terminal.
+fn line(out: &mut String, text: &str) {
+    let _ = writeln!(out, " {}", text.replace(char::is_control, " "));
+}
+
+fn generator(out: &mut String, document: &RunReport) {
+    let generator = &document.generator;
+    if !generator.is_empty() {
+        line(out, &format!("generator: {}", generator.sentence()));
+    }
+    if let Some(warning) = generator.bottleneck_warning() {
+        line(out, &format!("GENERATOR-BOUND: {warning}"));
+    }
+}
+
+fn remote(out: &mut String, document: &RunReport) {
+    let Some(cluster) = &document.remote else { return };
+    line(out, &format!("cluster: {}", cluster.sentence()));
+    cluster.brokers.iter().filter_map(RemoteBroker::sentence).for_each(|sentence| line(out, &sentence));
 }
 
 fn table(out: &mut String, latency: &LatencySet) {
@@ -138,16 +180,15 @@ pub(super) fn repeated_reads_note(document: &RunReport) -> String {
 
 fn check(out: &mut String, document: &RunReport) {
     let check = &document.check;
-    let verdict = document.verdict.word();
-    let partial = if document.partial { " (PARTIAL: interrupted)" } else { "" };
-    let expired = match check.found.expired {
-        0 => String::new(),
-        n => format!(" · {} expired", units::grouped(n)),
-    };
+    let others: String = check.other_counts().iter().map(|count| format!(" · {count}")).collect();
+    let incomplete = if check.is_incomplete() { " · data check incomplete" } else { "" };
     let counts = match check.verdict {
-        CheckVerdict::NotChecked => "not read back".to_string(),
+        CheckVerdict::NotChecked if !check.is_incomplete() && document.throughput_read.is_some() => {
+            "not verified".to_string()
+        }
+        CheckVerdict::NotChecked if !check.is_incomplete() => "not read back".to_string(),
         _ => format!(
-            "{} read{}{expired} · {} lost · {} duplicate · {} reordered · {} corrupt",
+            "{} read{}{others} · {} lost · {} duplicate · {} reordered · {} corrupt{incomplete}",
             units::grouped(check.found.read),
             repeated_reads_note(document),
             units::grouped(check.found.lost),
@@ -157,6 +198,12 @@ fn check(out: &mut String, document: &RunReport) {
         ),
     };
     let _ = writeln!(out, " {} sent · {counts}", units::grouped(check.sent));
+}
+
+fn verdict(out: &mut String, document: &RunReport) {
+    let verdict = document.verdict.word();
+    let partial = document.partial_reason().map(|reason| format!(" (PARTIAL: {reason})")).unwrap_or_default();
+    let partial = partial.replace(char::is_control, " ");
     let _ = writeln!(
         out,
         " {verdict}{partial} · late sends {} · achieved {} of planned rate · {}",
@@ -193,7 +240,7 @@ fn check(out: &mut String, document: &RunReport) {
         let _ = writeln!(out, " slo {mark}: {} {} · actual: {value}", slo.key, slo.limit);
     }
     for reason in &document.validity.reasons {
-        let _ = writeln!(out, " invalid: {reason}");
+        line(out, &format!("invalid: {reason}"));
     }
 }
 

@@ -121,6 +121,11 @@ pub fn change(ratio: f64) -> String {
     }
 }
 
+/// `1 thread`, `1,200 threads`.
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,12 +1,9 @@
 //! When a run counts; what one that does not still tells, and what to type next.
 
-use std::path::Path;
-
-use super::data::{CheckVerdict, Origin, Verdict};
+use super::data::{CheckVerdict, Verdict};
 use super::json::RunReport;
-use super::units;
-use crate::bench::builtin;
-use crate::bench::load_options::PACES;
+pub use super::suggestion::command;
+use super::{suggestion, units};
 
 /// The largest share of late sends in a valid run.
 const LATE_SHARE_MAX: f64 = 0.01;
@@ -45,6 +42,16 @@ pub fn is_only_taken(document: &RunReport) -> bool {
         && is_taken(validity.steal_share.unwrap_or(0.0))
 }
 
+/// Like [`is_only_taken`], but also accepts late sends, which steal time causes unless the generator was saturated.
+pub fn is_only_steal(document: &RunReport) -> bool {
+    let validity = &document.validity;
+    let is_open_loop = document.load.arrivals.records_per_s().is_some();
+    let late_from_steal = is_open_loop && is_late(validity.late_share) && !document.generator.bottleneck;
+    document.verdict == Verdict::Invalid
+        && is_taken(validity.steal_share.unwrap_or(0.0))
+        && validity.reasons.len() == 1 + usize::from(late_from_steal)
+}
+
 /// What an invalid run leaves its reader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InvalidRunAdvice {
@@ -70,83 +77,60 @@ pub fn rest(document: &RunReport) -> Option<InvalidRunAdvice> {
     let moved = moved.unwrap_or(document.throughput);
     if moved.records > 0 {
         let rate = units::significant(moved.mb_per_s);
-        holds.push(format!(
-            "throughput is a lower bound: this broker can handle at least {rate} MB/s on this machine"
-        ));
+        holds.push(format!("throughput is a lower bound: the broker can handle at least {rate} MB/s"));
     }
     let p99 = document.produce.response_us.or(document.fetch_us).and_then(|us| us.p99);
     if let Some(us) = p99.filter(|_| (taken || late) && kept_up(validity.achieved_share)) {
         let p99 = units::latency((us * 1e3) as u64);
         holds.push(format!("latencies are upper bounds: without interference, p99 is at most {p99}"));
     }
+    Some(InvalidRunAdvice { holds, next: next_steps(document, moved.records_per_s) })
+}
+
+/// Suggested commands with their reasons, for an invalid run that reached `records_per_s`.
+fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)> {
+    let validity = &document.validity;
+    let (taken, late) = (is_taken(validity.steal_share.unwrap_or(0.0)), is_late(validity.late_share));
+    if document.generator.workers.iter().any(|worker| worker.lost) {
+        return vec![(
+            "check the hosts of the lost workers and repeat the run".to_string(),
+            command(document, "", &[]),
+        )];
+    }
     let mut next = Vec::new();
-    let rate = document.load.arrivals.records_per_s().unwrap_or(moved.records_per_s);
+    let rate = document.load.arrivals.records_per_s().unwrap_or(records_per_s);
     let half = ("rate", format!("{:.0}", (rate / 2.0).max(1.0)));
     let produces = document.throughput.records > 0;
     if produces && (taken || late) {
-        let who = if taken {
+        let why = if taken {
             "halve the load to reduce CPU steal time"
         } else {
             "halve the load so that the load generator can keep up"
         };
-        next.push((who.to_string(), command(document, "", &[half])));
+        next.push((why.to_string(), command(document, "", &[half])));
     } else if produces && !kept_up(validity.achieved_share) {
         let why = "find the highest rate that this broker can sustain".to_string();
         next.push((why, command(document, "search", &[("limit", "p99=10ms".to_string())])));
     }
-    if taken {
+    if taken && !suggestion::is_remote(document) {
         next.push((
             "run without disk I/O; if CPU steal time drops, this machine's virtual disk causes it and \
              retrying later will not help"
                 .to_string(),
             command(document, "null", &[]),
         ));
+    }
+    if taken {
         next.push((
             "to evaluate a change, use interleaved runs, in which steal time affects both sides equally"
                 .to_string(),
-            "ringlog bench compare partitions=6 partitions=60".to_string(),
+            suggestion::compare_command(document),
         ));
     }
     if next.is_empty() {
         next.push(("repeat the run".to_string(), command(document, "", &[])));
     }
-    Some(InvalidRunAdvice { holds, next })
-}
-
-/// A command of this run's load that asks this `question` of `ringlog bench`, as short as it can be: what nobody chose is left out, `changed` replaces.
-pub fn command(document: &RunReport, question: &str, changed: &[(&str, String)]) -> String {
-    let ours = builtin::workload(Path::new(&document.workload)).map(|(name, _)| name);
-    let chosen = |name: &str| {
-        let setting = document.settings.iter().find(|setting| setting.name == format!("load.{name}"));
-        match setting.map(|setting| setting.origin) {
-            Some(Origin::Workload) => ours.is_none(),
-            Some(origin) => !matches!(origin, Origin::Default | Origin::Derived),
-            None => true,
-        }
-    };
-    let repaced = question == "search" || changed.iter().any(|(name, _)| PACES.contains(name));
-    let mut line = format!("ringlog bench {question}").trim_end().to_string();
-    if let Some(name) = ours {
-        line.push_str(&format!(" --workload {name}"));
-    }
-    for flag in document.command_line.split(" --").skip(1) {
-        let name = flag.split(' ').next().unwrap_or_default();
-        let without = match question {
-            "" => false,
-            "null" => {
-                matches!(name, "null" | "set" | "brokers" | "broker-binary" | "nodes" | "kill-one")
-                    || matches!(name, "tls" | "transactional" | "command-config" | "command-property")
-            }
-            _ => name == "kill-one",
-        };
-        if chosen(name) && !(repaced && PACES.contains(&name)) && !without {
-            line.push_str(&format!(" --{flag}"));
-        }
-    }
-    for (name, value) in changed {
-        line.push_str(&format!(" --{name} {value}"));
-    }
-    line
+    next
 }
 
 impl InvalidRunAdvice {
@@ -196,6 +180,27 @@ mod tests {
         assert!(command.ends_with(&format!("--rate {:.0}", rate / 2.0)), "{command}");
         assert_eq!(command.matches("rate").count(), 1, "{command}");
         assert!(rest.next.iter().any(|(_, command)| command.starts_with("ringlog bench null")));
+    }
+
+    #[test]
+    fn steal_time_explains_late_sends_unless_the_generator_was_saturated() {
+        let mut document = run(0.05, 1.0);
+        document.validity.reasons.push("a second reason".to_string());
+        assert!(!is_only_steal(&document));
+        document.validity.late_share = 0.04;
+        assert!(is_only_steal(&document));
+        document.generator.bottleneck = true;
+        assert!(!is_only_steal(&document));
+    }
+
+    #[test]
+    fn all_advice_for_a_remote_run_keeps_its_brokers() {
+        for mut document in [run(0.05, 1.0), run(0.0, 0.5), run(0.0, 1.0)] {
+            document.command_line.push_str(" --brokers b1:9092");
+            for (_, command) in rest(&document).expect("it is invalid").next {
+                assert!(command.contains("--brokers b1:9092") && !command.contains("null"), "{command}");
+            }
+        }
     }
 
     #[test]

@@ -14,10 +14,10 @@ use hdrhistogram::serialization::Deserializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
 use perf::report::data::{BrokerFacts, Interval, LatencySet, Origin, Setting, Verdict, latency_histogram};
 use perf::report::json::{Check, RunReport};
-use perf::report::{self, Run, page, sample, summary};
+use perf::report::{self, Run, page, sample, sample_distributed, summary};
 use serde_json::Value;
 
-static SAMPLE: LazyLock<Run> = LazyLock::new(|| sample::run(7));
+static SAMPLE: LazyLock<Run> = LazyLock::new(|| sample_distributed::run(7));
 
 /// What a run leaves whose facts or samples were changed so.
 fn written(run: &Run) -> (tempfile::TempDir, Value, String) {
@@ -84,6 +84,10 @@ fn figures_on_the_page_equal_report_json() {
     }
     for key in [
         "floors.rows.0.value",
+        "consumer_groups.commit_us.p99",
+        "generator.threads.1.busy_share",
+        "remote.brokers.2.stages.cores.0.busy_share",
+        "remote.brokers.2.disk.written_bytes",
         "share_of_floor.0.share",
         "broker.stages.time_us.0.p99",
         "broker.stages.flush_bytes.p50",

@@ -8,6 +8,7 @@ use super::timeline::{self, TimeSeries};
 use crate::report::data::INTERVALS_MAX;
 use crate::report::disk::{DiskInterval, DiskUse, per_s};
 use crate::report::json::RunReport;
+use crate::report::stages::BrokerStages;
 use crate::report::units;
 
 /// The stage of the broker whose time is that of a flush.
@@ -22,7 +23,7 @@ pub(super) fn disk(document: &RunReport) -> String {
          from submission to completion.</p>\n{}{}</section>\n",
         escaped(&disk.device),
         panels(&disk.intervals),
-        table(document, disk),
+        table("disk", disk, flush_stage("broker", document.broker.stages.as_ref())),
     )
 }
 
@@ -52,21 +53,25 @@ fn panels(intervals: &[DiskInterval]) -> String {
         .collect()
 }
 
-fn table(document: &RunReport, disk: &DiskUse) -> String {
+/// The totals of the disk whose key in `report.json` is `path`.
+pub(super) fn table(path: &str, disk: &DiskUse, flush_stage: String) -> String {
     let (work, s) = (&disk.total, disk.window_s);
     let bytes = |key: &str, bytes: u64| {
         let rate = units::significant(per_s(bytes, s) / 1e6);
-        format!("{} <small>{rate} MB/s</small>", figure(&format!("disk.{key}"), bytes, &units::bytes(bytes)))
+        format!(
+            "{} <small>{rate} MB/s</small>",
+            figure(&format!("{path}.{key}"), bytes, &units::bytes(bytes))
+        )
     };
     let count = |key: &str, count: u64| {
         let rate = units::significant(per_s(count, s));
         format!(
             "{} <small>{rate} per second</small>",
-            figure(&format!("disk.{key}"), count, &units::grouped(count))
+            figure(&format!("{path}.{key}"), count, &units::grouped(count))
         )
     };
     let mean = |key: &str, us: Option<f64>| {
-        us.map_or_else(|| "–".to_string(), |us| figure(&format!("disk.{key}"), us, &latency(us)))
+        us.map_or_else(|| "–".to_string(), |us| figure(&format!("{path}.{key}"), us, &latency(us)))
     };
     let own = |key: &str, all: Option<u64>| all.map_or_else(|| "–".to_string(), |all| bytes(key, all));
     let rows = [
@@ -89,7 +94,7 @@ fn table(document: &RunReport, disk: &DiskUse) -> String {
             "–".to_string(),
             count("flushes", work.flushes),
             mean("flush_us", work.flush_us),
-            seen_by_broker(document),
+            flush_stage,
         ),
     ];
     let mut cells = String::new();
@@ -103,7 +108,7 @@ fn table(document: &RunReport, disk: &DiskUse) -> String {
     let amplification = disk.write_amplification.map_or_else(String::new, |times| {
         format!(
             " The broker wrote {} bytes for each byte of keys and values that it acknowledged.",
-            figure("disk.write_amplification", times, &units::significant(times))
+            figure(&format!("{path}.write_amplification"), times, &units::significant(times))
         )
     });
     format!(
@@ -112,14 +117,14 @@ fn table(document: &RunReport, disk: &DiskUse) -> String {
          only</th></tr></thead>\n<tbody>\n{cells}</tbody>\n</table></div>\n<p class=\"lead below\">The \
          mean queue depth was {}, and the disk was busy {} of the time.{amplification}</p>\n",
         units::significant_trimmed(s),
-        figure("disk.queue_depth", work.queue_depth, &units::significant(work.queue_depth)),
-        figure("disk.busy_share", work.busy_share, &units::percent(work.busy_share)),
+        figure(&format!("{path}.queue_depth"), work.queue_depth, &units::significant(work.queue_depth)),
+        figure(&format!("{path}.busy_share"), work.busy_share, &units::percent(work.busy_share)),
     )
 }
 
 /// The flush stage of the broker's clocks, which has percentiles.
-fn seen_by_broker(document: &RunReport) -> String {
-    let stages = document.broker.stages.as_ref().map_or(&[][..], |stages| &stages.time_us);
+pub(super) fn flush_stage(broker: &str, stages: Option<&BrokerStages>) -> String {
+    let stages = stages.map_or(&[][..], |stages| &stages.time_us);
     let Some(index) = stages.iter().position(|time| (time.api.as_str(), time.stage.as_str()) == FLUSH) else {
         return "–".to_string();
     };
@@ -128,7 +133,7 @@ fn seen_by_broker(document: &RunReport) -> String {
     let shown: Vec<String> = named
         .iter()
         .filter_map(|(name, us)| {
-            let key = format!("broker.stages.time_us.{index}.{name}");
+            let key = format!("{broker}.stages.time_us.{index}.{name}");
             us.map(|us| format!("{name} {}", figure(&key, us, &latency(us))))
         })
         .collect();

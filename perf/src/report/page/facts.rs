@@ -66,11 +66,12 @@ pub(super) fn shortened(value: &str, characters_max: usize) -> String {
 
 /// Broker and machine, side by side.
 pub(super) fn machine(document: &RunReport) -> String {
+    let title = if document.remote.is_some() { "Broker and client machine" } else { "Broker and machine" };
     format!(
-        "<section>\n<h2>Broker and machine</h2>\n<p class=\"lead\">Runs are comparable if they have the \
+        "<section>\n<h2>{title}</h2>\n<p class=\"lead\">Runs are comparable if they have the \
          same hardware id.</p>\n<div class=\"two\">{}{}</div>\n</section>\n",
         fact_table(&broker_facts(document)),
-        fact_table(&machine_facts(&document.machine))
+        machine_card(&document.machine)
     )
 }
 
@@ -79,13 +80,18 @@ type Fact = (&'static str, String);
 
 /// The machine alone, where there is more than one broker.
 pub(super) fn machine_table(machine: &MachineFingerprint) -> String {
-    format!("<section>\n<h2>Machine</h2>\n{}\n</section>\n", fact_table(&machine_facts(machine)))
+    format!("<section>\n<h2>Machine</h2>\n{}\n</section>\n", machine_card(machine))
+}
+
+/// The table of a machine's hardware and operating system.
+pub(super) fn machine_card(machine: &MachineFingerprint) -> String {
+    fact_table(&machine_facts(machine))
 }
 
 fn broker_facts(document: &RunReport) -> Vec<Fact> {
     let broker = &document.broker;
     let mut facts = vec![
-        ("Broker", escaped(&broker.name)),
+        ("Broker", escaped(&shortened(&broker.name, VALUE_SHOWN_MAX))),
         ("Address", format!("<code>{}</code>", escaped(&broker.address))),
         ("Durability", escaped(&document.durability.label)),
         ("Buffers", broker.buffers.word().to_string()),
@@ -202,8 +208,8 @@ pub(super) fn method(document: &RunReport) -> String {
              a stall counts for every record that it delays.".to_string()),
         ("Service time", "Time from the actual send of a request to its acknowledgement. The gap between response time \
              and service time is queueing in the client.".to_string()),
-        ("End to end", "Time from a record's scheduled send until a consumer receives it, measured on one machine's \
-             monotonic clock.".to_string()),
+        ("End to end", "Time from a record's scheduled send until a consumer receives it, measured on monotonic \
+             clocks. Between workers on different hosts, it includes their clock error.".to_string()),
         ("Percentiles", format!("Each latency metric has one histogram of all its samples (nanoseconds, three significant \
              digits). Histograms are merged; percentiles are never averaged. A percentile with fewer than \
              {beyond} samples above it is omitted.")),
@@ -212,7 +218,7 @@ pub(super) fn method(document: &RunReport) -> String {
         ("Durability", durability_words(document)),
         ("Data check", "Each record carries its producer and sequence number, and each batch a checksum. Every consumer \
              group must read every acknowledged record exactly once, in order and unchanged, including \
-             warm-up records.".to_string()),
+             warm-up records. Reading an offset again after a rebalance is a redelivery, not a duplicate.".to_string()),
         ("Validity", "A run is valid only if records were sent on schedule, the planned rate was reached, CPU steal \
              time was low and no request failed. Otherwise it is marked INVALID and the exit code is 6.".to_string()),
     ];
@@ -246,10 +252,10 @@ fn durability_words(document: &RunReport) -> String {
         DurabilityMode::Flushed { .. } => "records were flushed to disk before they were acknowledged.",
         DurabilityMode::Relaxed { .. } => {
             "records were acknowledged once written and flushed later. They survive a broker crash but \
-             not a power loss."
+             not a power loss on all replicas."
         }
         DurabilityMode::Unknown { .. } => {
-            "the benchmark cannot tell whether this external broker flushes before acknowledging."
+            "the broker did not report whether it flushes before acknowledging."
         }
     };
     format!("{}: {meaning}", document.durability.label)

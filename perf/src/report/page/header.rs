@@ -26,7 +26,7 @@ pub(super) fn header(document: &RunReport) -> String {
     let _ = write!(
         out,
         "<header>\n<div>\n<p class=\"over\">Ringlog bench</p>\n<h1>{}</h1>\n<p class=\"sub\">{} · {} s measured after {} s of \
-         warm-up · machine <code>{}</code></p>\n<p class=\"sub\">{}</p>\n<p class=\"sub\"><strong>{}</strong> · buffers {}</p>\n\
+         warm-up · machine <code>{}</code></p>\n<p class=\"sub\">{}</p>\n<p class=\"sub\"><strong>{}</strong> · {}</p>\n\
          </div>\n<div>{}{partial}</div>\n</header>\n",
         escaped(&shortened(&document.workload, TITLE_SHOWN_MAX)),
         calendar::utc(document.started_unix_ms),
@@ -35,7 +35,7 @@ pub(super) fn header(document: &RunReport) -> String {
         escaped(&document.machine.hardware_id),
         escaped(&load_words(document)),
         term("Durability", &escaped(&document.durability.label)),
-        document.broker.buffers.word(),
+        escaped(&broker_words(document)),
         term("Validity", &format!("<span class=\"badge {class}\">{word}</span>")),
     );
     verdict(&mut out, document);
@@ -47,6 +47,24 @@ fn badge_class(verdict: Verdict) -> &'static str {
     if verdict == Verdict::Valid { "good" } else { "bad" }
 }
 
+fn broker_words(document: &RunReport) -> String {
+    let Some(cluster) = &document.remote else {
+        return format!("buffers {}", document.broker.buffers.word());
+    };
+    let [replicas, in_sync, ..] = cluster.topic.rows().map(|(name, value)| format!("{name} {value}"));
+    format!("{replicas} · {in_sync}")
+}
+
+fn consumers(document: &RunReport) -> String {
+    let consumers = units::counted(document.load.consumers.into(), "consumer");
+    match document.consumer_groups {
+        Some(_) => {
+            format!("{} of {consumers}", units::counted(document.load.groups.into(), "committing group"))
+        }
+        None => consumers,
+    }
+}
+
 fn load_words(document: &RunReport) -> String {
     let load = &document.load;
     format!(
@@ -55,9 +73,9 @@ fn load_words(document: &RunReport) -> String {
         units::bytes(load.record_bytes),
         units::bytes(load.batch_bytes),
         if load.compression == "none" { "uncompressed" } else { &load.compression },
-        plural(load.partitions, "partition"),
-        plural(load.producers, "producer"),
-        plural(load.consumers, "consumer"),
+        load.layout(),
+        units::counted(load.producers.into(), "producer"),
+        consumers(document),
         load.extras(),
         if load.rtt_ms > 0.0 {
             format!(" · {} ms added to each round trip", load.rtt_ms)
@@ -67,14 +85,14 @@ fn load_words(document: &RunReport) -> String {
     )
 }
 
-fn plural(count: u32, noun: &str) -> String {
-    format!("{} {noun}{}", units::grouped(u64::from(count)), if count == 1 { "" } else { "s" })
-}
-
 fn verdict(out: &mut String, document: &RunReport) {
     let validity = &document.validity;
     let class = if document.verdict == Verdict::Valid { "" } else { " bad" };
     let _ = write!(out, "<div class=\"why{class}\">{} {}", plan_sentence(document), check_sentence(document));
+    let other_counts = document.check.other_counts();
+    if !other_counts.is_empty() {
+        let _ = write!(out, " Other records: {}.", other_counts.join(", "));
+    }
     if let Some(share) = validity.generator_ceiling_share.filter(|_| validity.generator_bound) {
         let _ = write!(
             out,
@@ -92,15 +110,22 @@ fn verdict(out: &mut String, document: &RunReport) {
             figure("validity.steal_share", steal, &share(steal)),
         );
     }
-    if document.partial {
-        out.push_str(" The run was interrupted, so the results are partial.");
+    if let Some(warning) = document.generator.bottleneck_warning() {
+        let _ = write!(out, " <strong>Generator-bound</strong>: {warning}.");
     }
-    if !document.validity.reasons.is_empty() {
-        out.push_str("<ul>");
-        for reason in document.validity.reasons.iter().take(REASONS_SHOWN_MAX) {
-            let _ = write!(out, "<li>{}</li>", escaped(&shortened(reason, REASON_SHOWN_MAX)));
-        }
-        out.push_str("</ul>");
+    if let Some(reason) = document.partial_reason() {
+        let _ = write!(
+            out,
+            " <strong>The results are partial</strong>: {}.",
+            escaped(&shortened(&reason, REASON_SHOWN_MAX))
+        );
+    }
+    let caveats = document.caveats().into_iter().map(|caveat| format!("Note: {caveat}"));
+    let items = validity.reasons.iter().take(REASONS_SHOWN_MAX).cloned().chain(caveats);
+    let items: String =
+        items.map(|item| format!("<li>{}</li>", escaped(&shortened(&item, REASON_SHOWN_MAX)))).collect();
+    if !items.is_empty() {
+        let _ = write!(out, "<ul>{items}</ul>");
     }
     out.push_str("</div>\n");
     if let Some(rest) = validity::rest(document) {
@@ -165,11 +190,14 @@ fn check_sentence(document: &RunReport) -> String {
             count("reordered", check.found.reordered),
             count("corrupt", check.found.corrupt),
         ),
+        CheckVerdict::NotChecked if check.is_incomplete() => format!(
+            "<strong>Data check incomplete</strong>: {} records sent and {} read back without a fault, but not every \
+             record could be verified.",
+            count("sent", check.sent),
+            count("read", check.found.read),
+        ),
         CheckVerdict::NotChecked => {
-            format!(
-                "{} records were sent but not read back, so the data was not verified.",
-                count("sent", check.sent)
-            )
+            format!("{} records were sent, but the data was not verified.", count("sent", check.sent))
         }
     }
 }

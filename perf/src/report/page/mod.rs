@@ -4,14 +4,15 @@
 //! |---|---|
 //! | `run` | The page for a single run |
 //! | `comparison` | The page for an A/B comparison |
+//! | `overlay`, `trend`, their `_chart` files, `listing` | The pages for any number of runs and for `report trend` |
 //! | `versus`, `versus_row` | The page for `bench versus` |
 //! | `load_curve` | The page for `bench search` and `bench curve` |
 //! | `ratios` | The ratio chart and table shared by the comparison and versus pages |
 //! | `shell` | The enclosing HTML document and its size limit |
-//! | `header`, `facts`, `cluster`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | Page sections |
+//! | `header`, `facts`, `cluster`, `remote`, `generator`, `groups`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | Page sections |
 //! | `axis`, `frame` | Chart scales, ticks and plot area |
 //! | `curve`, `timeline`, `marks`, `heatmap`, `forest`, `slots`, `spread` | SVG charts |
-//! | `stacked` | Table layout for narrow screens |
+//! | `table`, `stacked` | Tables, and their layout for narrow screens |
 //! | `html` | Escaping, and `<data>` elements that carry a value's JSON key |
 //!
 //! Numbers come from the JSON document; only charts read histograms. Each section is a function that returns HTML, or
@@ -26,21 +27,30 @@ mod facts;
 mod floors;
 mod forest;
 mod frame;
+mod generator;
+mod groups;
 mod header;
 mod heatmap;
 mod html;
+mod listing;
 mod load_curve;
 mod marks;
+mod overlay;
+mod overlay_chart;
 mod profile;
 mod ratios;
+mod remote;
 mod run;
 mod shell;
 mod slots;
 mod spread;
 mod stacked;
 mod stages;
+mod table;
 mod timeline;
 mod transactions;
+mod trend;
+mod trend_chart;
 mod versus;
 mod versus_row;
 mod warm;
@@ -52,7 +62,9 @@ use crate::compare::verdict::ComparisonDocument;
 use crate::report::Run;
 use crate::report::curve::CurveDocument;
 
+pub use overlay::page as overlay;
 pub use shell::PAGE_BYTES_MAX;
+pub use trend::page as trend;
 
 /// The page of a run.
 pub fn page(run: &Run) -> String {

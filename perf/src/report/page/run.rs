@@ -5,7 +5,10 @@ use std::fmt::Write;
 use super::curve::{Series, percentile_curve};
 use super::heatmap::{HeatScale, heatmap};
 use super::html::figure;
-use super::{cluster, disk, facts, floors, header, profile, shell, stages, timeline, transactions, warm};
+use super::{
+    cluster, disk, facts, floors, generator, groups, header, profile, remote, shell, stages, timeline,
+    transactions, warm,
+};
 use crate::load::interval::coarsened;
 use crate::report::Run;
 use crate::report::data::{Interval, LatencySet, SamplesOf};
@@ -88,11 +91,14 @@ pub(super) fn page(run: &Run) -> String {
             header::header(document),
             percentiles(latency, document),
             transactions::transactions(document),
+            groups::consumer_groups(document),
             cluster::cluster(document),
+            remote::remote(document),
             timelines(&intervals, document),
             heat(&intervals, document),
             stages::stages(document),
             disk::disk(document),
+            generator::generator(document),
             profile::profile(document),
             floors::floors(document),
             warm::warm_up(document),
@@ -178,7 +184,7 @@ fn timelines(intervals: &[Interval], document: &RunReport) -> String {
     let did = match marks {
         [] => "",
         _ => {
-            " The bars below show the broker's background work in each second; a stronger colour means \
+            " The bars below show the broker's background work over time; a stronger colour means \
              more events. Rare events are also marked with a vertical line."
         }
     };

@@ -17,10 +17,15 @@ const CORES_SHOWN_MAX: usize = 128;
 /// Both sections; nothing when the broker's clocks were not seen.
 pub(super) fn stages(document: &RunReport) -> String {
     let Some(stages) = &document.broker.stages else { return String::new() };
-    format!("{}{}", times(stages), cores(stages))
+    [("Stages in the broker", times("broker", stages)), ("CPU per core", cores("broker", stages))]
+        .into_iter()
+        .filter(|(_, body)| !body.is_empty())
+        .map(|(title, body)| format!("<section>\n<h2>{title}</h2>\n{body}</section>\n"))
+        .collect()
 }
 
-fn times(stages: &BrokerStages) -> String {
+/// The stage latencies of the broker whose key in `report.json` is `broker`.
+pub(super) fn times(broker: &str, stages: &BrokerStages) -> String {
     if stages.time_us.is_empty() {
         return String::new();
     }
@@ -31,7 +36,7 @@ fn times(stages: &BrokerStages) -> String {
         .collect();
     let mut cells = String::new();
     for (index, time) in shown.iter().enumerate() {
-        let key = |name: &str| format!("broker.stages.time_us.{index}.{name}");
+        let key = |name: &str| format!("{broker}.stages.time_us.{index}.{name}");
         let _ = write!(
             cells,
             "<tr><td><span class=\"key {}\"></span>{}</td><td class=\"num\">{}</td>",
@@ -47,16 +52,16 @@ fn times(stages: &BrokerStages) -> String {
         cells.push_str("</tr>\n");
     }
     format!(
-        "<section>\n<h2>Stages in the broker</h2>\n<p class=\"lead\">Measured inside the broker over {} \
+        "<p class=\"lead\">Measured inside the broker over {} \
          s. Each line runs from the median through p99 and p99.9 to the maximum. Stages overlap, and \
          their percentiles do not add up to the total.</p>\n<figure class=\"broad\">{}</figure>\n\
          <details><summary>Values</summary>\n<div class=\"card\"><table>\n<thead><tr><th>stage</th><th \
          class=\"num\">count</th><th class=\"num\">p50</th><th class=\"num\">p99</th><th \
          class=\"num\">p99.9</th><th class=\"num\">max</th></tr></thead>\n<tbody>\n{cells}</tbody>\n\
-         </table></div></details>\n{}</section>\n",
+         </table></div></details>\n{}",
         units::significant_trimmed(stages.window_s),
         spreads(&rows, "Time in each stage"),
-        flushes(stages)
+        flushes(broker, stages)
     )
 }
 
@@ -68,7 +73,7 @@ fn name(time: &StageTime) -> String {
     format!("{} · {}", time.api, time.stage.replace('_', " "))
 }
 
-fn flushes(stages: &BrokerStages) -> String {
+fn flushes(broker: &str, stages: &BrokerStages) -> String {
     let mut facts = String::new();
     type Shown = fn(f64) -> String;
     type FlushRow<'a> = (&'a str, &'a str, &'a Option<Percentiles>, Shown);
@@ -78,7 +83,7 @@ fn flushes(stages: &BrokerStages) -> String {
     ];
     for (label, key, figures, shown) in rows {
         let Some(figures) = figures else { continue };
-        let key = |name: &str| format!("broker.stages.{key}.{name}");
+        let key = |name: &str| format!("{broker}.stages.{key}.{name}");
         let percentile = |name: &str, value: Option<f64>| {
             value.map_or_else(|| "–".to_string(), |value| figure(&key(name), value, &shown(value)))
         };
@@ -102,7 +107,8 @@ fn flushes(stages: &BrokerStages) -> String {
     )
 }
 
-fn cores(stages: &BrokerStages) -> String {
+/// The per-core CPU utilization of the broker whose key in `report.json` is `broker`.
+pub(super) fn cores(broker: &str, stages: &BrokerStages) -> String {
     if stages.cores.is_empty() {
         return String::new();
     }
@@ -116,15 +122,15 @@ fn cores(stages: &BrokerStages) -> String {
             core.core,
             percent.clamp(0.0, 100.0),
             figure(
-                &format!("broker.stages.cores.{index}.busy_share"),
+                &format!("{broker}.stages.cores.{index}.busy_share"),
                 core.busy_share,
                 &format!("{percent:.1} %")
             )
         );
     }
     format!(
-        "<section>\n<h2>CPU per core</h2>\n<p class=\"lead\">CPU utilisation of each broker core's \
+        "<p class=\"lead\">CPU utilisation of each broker core's \
          thread. For the remaining time, the thread was waiting for the disk or for requests.</p>\n<div \
-         class=\"card\"><table class=\"cores\">\n<tbody>\n{rows}</tbody>\n</table></div>\n</section>\n"
+         class=\"card\"><table class=\"cores\">\n<tbody>\n{rows}</tbody>\n</table></div>\n"
     )
 }

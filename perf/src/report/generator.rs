@@ -1,0 +1,100 @@
+//! The load generator in a report: its threads, its workers, and the error of their clocks.
+
+use serde::{Deserialize, Serialize};
+
+use super::data::MachineFingerprint;
+use super::units;
+
+/// The threads and processes that generated the load.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GeneratorFacts {
+    /// The threads of all workers.
+    pub threads: Vec<GeneratorThread>,
+    /// Whether a thread was saturated.
+    pub bottleneck: bool,
+    /// The workers of a distributed run, including lost ones. Empty for a single process.
+    pub workers: Vec<WorkerFacts>,
+    /// The bound on the error of end-to-end latency between two workers. `None` if it was not measured.
+    pub clock_error_us: Option<f64>,
+}
+
+/// One generator thread during the measurement.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GeneratorThread {
+    /// The index of its worker; 0 for a single process.
+    pub worker: u32,
+    /// The CPU that it was pinned to.
+    pub cpu: Option<u32>,
+    /// The share of the time in which it had work to do, 0 to 1.
+    pub busy_share: f64,
+    /// User and system CPU time.
+    pub cpu_seconds: f64,
+}
+
+/// One worker of a distributed run.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WorkerFacts {
+    /// The index of its slice, from 0.
+    pub index: u32,
+    /// Its host name; empty if unknown.
+    pub host: String,
+    /// Whether its final result is missing.
+    pub lost: bool,
+    /// Its hardware.
+    pub machine: Option<MachineFingerprint>,
+    /// Records acknowledged per second during the measurement.
+    pub records_per_s: f64,
+    /// The measured offset of its clock from the coordinator's, which the latencies are corrected for.
+    pub clock_offset_us: Option<f64>,
+}
+
+impl GeneratorFacts {
+    /// The busy share of the busiest thread.
+    fn busy_share_max(&self) -> f64 {
+        self.threads.iter().map(|thread| thread.busy_share).fold(0.0, f64::max)
+    }
+
+    /// Whether nothing is known, as in reports of earlier versions.
+    pub(super) fn is_empty(&self) -> bool {
+        self.threads.is_empty() && self.workers.is_empty()
+    }
+
+    /// Threads, workers and utilization in one line.
+    pub(super) fn sentence(&self) -> String {
+        let lost = self.workers.iter().filter(|worker| worker.lost).count();
+        let workers = match (self.workers.len(), lost) {
+            (0, _) => String::new(),
+            (all, 0) => format!(" on {}", units::counted(all as u64, "worker")),
+            (all, lost) => format!(" on {} ({lost} lost)", units::counted(all as u64, "worker")),
+        };
+        if self.threads.is_empty() {
+            return format!("ran{workers}");
+        }
+        let threads = units::counted(self.threads.len() as u64, "thread");
+        let up_to = if self.threads.len() > 1 { "up to " } else { "" };
+        format!("{threads}{workers} · {up_to}{} busy", units::percent(self.busy_share_max()))
+    }
+
+    /// A warning if the generator limited the results.
+    pub(super) fn bottleneck_warning(&self) -> Option<&'static str> {
+        self.bottleneck.then_some("the load generator was the bottleneck; raise --threads or add --hosts")
+    }
+
+    /// How far end-to-end latency can be trusted. `None` if a single clock timed all records.
+    pub(super) fn clock_note(&self) -> Option<String> {
+        (self.workers.len() > 1).then(|| match self.clock_error_us {
+            Some(us) => format!(
+                "end-to-end latency between workers has a clock error of up to ±{}",
+                units::latency((us * 1e3) as u64)
+            ),
+            None => {
+                "the clock error between workers is unknown: end-to-end latency is only as accurate as the \
+                     hosts' clock synchronization"
+                    .to_string()
+            }
+        })
+    }
+}

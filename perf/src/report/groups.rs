@@ -1,0 +1,68 @@
+//! Consumer groups that joined and committed, in a report.
+
+use serde::{Deserialize, Serialize};
+
+use super::json::Percentiles;
+use super::units;
+
+/// All consumer groups of a run during the measurement.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ConsumerGroups {
+    /// `classic` or `consumer` (KIP-848).
+    pub protocol: String,
+    /// Successful OffsetCommit requests.
+    pub commits: u64,
+    /// OffsetCommit requests that returned an error.
+    pub commit_errors: u64,
+    /// From OffsetCommit to its response.
+    pub commit_us: Option<Percentiles>,
+    /// From a member's start to its first assignment, which precedes the measurement.
+    pub join_us: Option<Percentiles>,
+    /// Rebalances, counted once for each member that they paused.
+    pub rebalance_pauses: u64,
+    /// The length of those pauses.
+    pub rebalance_pause_us: Option<Percentiles>,
+    /// How often a member found its coordinator on another broker.
+    pub coordinator_changes: u64,
+    /// Records between a consumer's position and the high watermark; one sample per partition and fetch.
+    pub lag_records: Option<Percentiles>,
+}
+
+impl ConsumerGroups {
+    /// The latencies that have samples: key, name, figures and meaning.
+    pub(super) fn rows(
+        &self,
+    ) -> impl Iterator<Item = (&'static str, &'static str, Percentiles, &'static str)> {
+        let rows = [
+            ("commit_us", "commit", self.commit_us, "OffsetCommit→acked"),
+            ("join_us", "join", self.join_us, "started→assigned"),
+            ("rebalance_pause_us", "rebalance", self.rebalance_pause_us, "revoked→fetching"),
+        ];
+        rows.into_iter().filter_map(|(key, name, figures, meaning)| Some((key, name, figures?, meaning)))
+    }
+
+    /// The protocol and the counts in one line.
+    pub(super) fn sentence(&self) -> String {
+        let mut parts = vec![
+            format!("{} protocol", self.protocol),
+            units::counted(self.commits, "offset commit"),
+            units::counted(self.commit_errors, "commit error"),
+            units::counted(self.rebalance_pauses, "rebalance pause"),
+        ];
+        if self.coordinator_changes > 0 {
+            parts.push(units::counted(self.coordinator_changes, "coordinator change"));
+        }
+        parts.join(" · ")
+    }
+
+    /// The lag in one line.
+    pub(super) fn lag_sentence(&self) -> Option<String> {
+        let lag = self.lag_records?;
+        let figures = [("p50", lag.p50), ("p99", lag.p99), ("max", Some(lag.max))].into_iter();
+        let figures: Vec<String> = figures
+            .filter_map(|(name, records)| Some(format!("{name} {}", units::grouped(records? as u64))))
+            .collect();
+        Some(format!("{} records per partition", figures.join(" · ")))
+    }
+}

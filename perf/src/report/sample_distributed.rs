@@ -1,0 +1,62 @@
+//! A synthetic run of two workers against a remote cluster.
+
+use super::generator::{GeneratorFacts, GeneratorThread, WorkerFacts};
+use super::groups::ConsumerGroups;
+use super::remote::{RemoteBroker, RemoteCluster, TopicDurability};
+use super::{Run, sample};
+
+/// [`sample::run`] with workers, consumer groups and three remote brokers.
+pub fn run(seed: u64) -> Run {
+    let mut run = sample::run(seed);
+    let report = &mut run.document;
+    let worker = |index| WorkerFacts {
+        index,
+        host: format!("client{index}"),
+        lost: false,
+        machine: Some(report.machine.clone()),
+        records_per_s: 10_000.0,
+        clock_offset_us: Some(-310.0),
+    };
+    let thread = |worker| GeneratorThread { worker, cpu: Some(1), busy_share: 0.25, cpu_seconds: 9.5 };
+    report.generator = GeneratorFacts {
+        threads: (0..2).map(thread).collect(),
+        bottleneck: false,
+        workers: (0..2).map(worker).collect(),
+        clock_error_us: Some(120.0),
+    };
+    report.load.topics = 20;
+    report.consumer_groups = Some(ConsumerGroups {
+        protocol: "classic".to_string(),
+        commits: 1_200,
+        commit_us: Some(sample::spread(450.0, 1_200)),
+        join_us: Some(sample::spread(30_000.0, 4)),
+        rebalance_pauses: 2,
+        rebalance_pause_us: Some(sample::spread(12_000.0, 2)),
+        lag_records: Some(sample::spread(10.0, 200_000)),
+        ..ConsumerGroups::default()
+    });
+    let broker = |id| RemoteBroker {
+        id,
+        address: format!("broker{id}:9092"),
+        admin: Some(format!("broker{id}:9644")),
+        version: Some("ringlog 0.1.0 (a1b2c3d)".to_string()),
+        machine: Some(report.machine.clone()),
+        cpu_seconds: report.broker.cpu_seconds,
+        rss_bytes: report.broker.rss_bytes_max,
+        stages: report.broker.stages.clone(),
+        disk: report.disk.clone(),
+        note: None,
+    };
+    report.remote = Some(RemoteCluster {
+        cluster_id: Some("q1Sh-9_ISia_zwGINzRvyQ".to_string()),
+        topic: TopicDurability {
+            replication_factor: Some(3),
+            min_insync_replicas: Some(2),
+            flush_messages: Some(1),
+            flush_ms: Some(i64::MAX),
+        },
+        brokers: (1..=3).map(broker).collect(),
+        notes: Vec::new(),
+    });
+    run
+}

@@ -1,0 +1,98 @@
+//! Workers, consumer groups and remote brokers in the summary and on the page.
+
+use perf::report::data::{Acks, CheckVerdict, DurabilityMode, Origin, Setting};
+use perf::report::json::RunReport;
+use perf::report::remote::RemoteBroker;
+use perf::report::{Run, page, sample_distributed, summary};
+
+fn outputs(run: &Run) -> [String; 2] {
+    let run = run.clone().concluded();
+    [summary::summary(&run), page::page(&run)]
+}
+
+#[test]
+fn each_caveat_appears_only_when_it_applies() {
+    type Change = fn(&mut RunReport);
+    let cases: [(&str, Change); 7] = [
+        ("was the bottleneck", |report| report.generator.bottleneck = true),
+        ("clock error between workers is unknown", |report| report.generator.clock_error_us = None),
+        ("2 workers (1 lost)", |report| report.generator.workers[1].lost = true),
+        ("low disk space", |report| report.partial_reasons.push("low disk space".into())),
+        ("7 redelivered", |report| report.check.found.redelivered = 7),
+        ("check incomplete", |report| report.check.verdict = CheckVerdict::NotChecked),
+        ("its own topics and subscriptions", |report| {
+            report.settings.push(Setting {
+                name: "load.omb-revision".into(),
+                value: "2".into(),
+                origin: Origin::Derived,
+            });
+        }),
+    ];
+    let mut run = sample_distributed::run(7);
+    let before = outputs(&run);
+    for expected in ["±120 µs", "replication factor 3", "1,200 offset commits", "max 200 records"] {
+        assert!(before.iter().all(|text| text.contains(expected)), "{expected}");
+    }
+    cases.iter().for_each(|(_, change)| change(&mut run.document));
+    for (before, after) in before.iter().zip(outputs(&run)) {
+        for (caveat, _) in cases {
+            assert!(!before.contains(caveat) && after.contains(caveat), "{caveat}");
+        }
+    }
+}
+
+#[test]
+fn a_large_cluster_with_markup_in_its_texts_gives_a_safe_page() {
+    let markup = "<img src=x>\u{1b}[2J".repeat(100);
+    let mut run = sample_distributed::run(7);
+    let report = &mut run.document;
+    let cluster = report.remote.as_mut().expect("a cluster");
+    let broker = |id| RemoteBroker {
+        id,
+        address: markup.clone(),
+        version: Some(markup.clone()),
+        note: Some(format!("{id} {markup}")),
+        ..cluster.brokers[0].clone()
+    };
+    cluster.brokers = (0..300).map(broker).collect();
+    cluster.cluster_id = Some(markup.clone());
+    report.generator.workers[0].host.clone_from(&markup);
+    report.partial_reasons.push(markup);
+    let [summary, page] = outputs(&run);
+    assert!(!summary.contains('\u{1b}') && !page.contains("<img"));
+    assert!(page.len() <= page::PAGE_BYTES_MAX && page.contains("more in report.json"));
+}
+
+#[test]
+fn durability_follows_from_the_flush_settings() {
+    let acks = Acks::All;
+    let mut cluster = sample_distributed::run(7).document.remote.expect("a cluster");
+    assert_eq!(cluster.durability(acks), DurabilityMode::Flushed { acks });
+    (cluster.topic.flush_messages, cluster.topic.flush_ms) = (Some(500), Some(0));
+    assert_eq!(cluster.durability(acks), DurabilityMode::Flushed { acks });
+    cluster.brokers.iter_mut().for_each(|broker| broker.version = None);
+    assert_eq!(cluster.durability(acks), DurabilityMode::Relaxed { acks, flush_messages: 500, flush_ms: 0 });
+    cluster.topic.flush_messages = None;
+    assert_eq!(cluster.durability(acks), DurabilityMode::Unknown { acks });
+}
+
+#[test]
+fn a_report_without_these_keys_is_read() {
+    let mut json = serde_json::to_value(sample_distributed::run(7).document).expect("JSON");
+    for path in [
+        "/partial_reasons",
+        "/generator",
+        "/consumer_groups",
+        "/remote",
+        "/load/topics",
+        "/check/unchecked",
+        "/check/redelivered",
+        "/check/foreign",
+    ] {
+        let (parent, key) = path.rsplit_once('/').expect("a path");
+        json.pointer_mut(parent).and_then(|parent| parent.as_object_mut()?.remove(key)).expect(path);
+    }
+    json["partial"] = true.into();
+    let report: RunReport = serde_json::from_value(json).expect("an older report");
+    assert_eq!((report.load.topics, report.partial_reason().as_deref()), (1, Some("interrupted")));
+}
