@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
+pub use super::histogram_serde;
+
 /// At most this many intervals are kept for one run, so that the page stays below its size bound
 /// and the generator's memory stays flat on long runs (see [`interval_length`]).
 pub const INTERVALS_MAX: usize = 300;
@@ -39,16 +41,20 @@ pub enum LatencyKind {
 }
 
 /// Latency in nanoseconds, one histogram per [`LatencyKind`] that has samples. Create them with [`latency_histogram`].
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
 pub struct LatencySet {
     /// From the planned send to the acknowledgement. In a closed loop it equals the service time.
+    #[serde(with = "histogram_serde::optional")]
     pub produce_response: Option<Histogram<u64>>,
     /// From the actual send to the acknowledgement.
+    #[serde(with = "histogram_serde::optional")]
     pub produce_service: Option<Histogram<u64>>,
     /// From the planned send to the consumer that has the record in hand.
+    #[serde(with = "histogram_serde::optional")]
     pub end_to_end: Option<Histogram<u64>>,
     /// From a fetch request to its complete answer, for answers with records. It includes the time that the
     /// broker rightly waits for records, so it is shown only where nothing else was measured.
+    #[serde(with = "histogram_serde::optional")]
     pub fetch: Option<Histogram<u64>>,
 }
 
@@ -102,7 +108,7 @@ pub const OPERATIONS: [(&str, SamplesOf); 4] = [
 ];
 
 /// Counts over some stretch of time. Bytes are those of keys and values.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Counts {
     /// Records acknowledged (with acks=0: sent).
     pub records_in: u64,
@@ -137,7 +143,7 @@ impl Counts {
 }
 
 /// One cut of the measured window.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
 pub struct Interval {
     /// Start, from the start of the window.
     pub start: Duration,
@@ -150,6 +156,20 @@ pub struct Interval {
 }
 
 impl Interval {
+    /// Its end, from the start of the window.
+    #[must_use]
+    pub fn end(&self) -> Duration {
+        self.start.saturating_add(self.length)
+    }
+
+    /// Adds a simultaneous or adjacent interval, and extends this one to cover both.
+    pub fn merge(&mut self, other: &Interval) {
+        let end = self.end().max(other.end());
+        self.start = self.start.min(other.start);
+        self.length = end - self.start;
+        self.add(other);
+    }
+
     /// Adds what happened in another.
     pub fn add(&mut self, other: &Interval) {
         self.counts.add(&other.counts);

@@ -1,8 +1,11 @@
-//! The load generator: a single-threaded Kafka client that works with any broker.
+//! The load generator: a Kafka client that works with any broker.
+//!
+//! A run is divided into slices, first among workers and then among threads. A slice owns its clients, sockets and
+//! histograms. Slices meet at barriers between phases, and their results are merged before the data check is judged.
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | `plan` | Validated run settings: rate, sizes, clients and duration |
+//! | `plan`, `validate` | Validated run settings: rate, sizes, clients and duration |
 //! | `schedule` | Seeded send times: fixed or Poisson arrivals, steps and bursts |
 //! | `keys`, `random` | Key distributions and the seeded random source |
 //! | `stamp` | The 24-byte prefix that identifies each record value |
@@ -21,10 +24,14 @@
 //! | `delivery`, `waiting` | Batches that are in flight or waiting for a leader |
 //! | `transaction`, `coordinator` | Transactions and the connection to the transaction coordinator |
 //! | `leaders`, `failover` | Tracks partition leaders and handles leader changes |
-//! | `event_loop` | Busy-polls all sockets on one thread |
-//! | `run` | State shared by a run's producers and consumers |
-//! | `prepare` | First writes, preloading and measuring the maximum rate |
-//! | `outcome` | Progress and results |
+//! | `slice` | Divides clients among workers and threads |
+//! | `launch`, `supervisor`, `reporter` | Starts the threads and connects them to the calling thread |
+//! | `barrier`, `budget`, `workers` | Coordination between threads and between workers |
+//! | `event_loop`, `wakeups`, `usage` | One thread's sockets, timers and utilisation |
+//! | `run` | State shared by a thread's producers and consumers |
+//! | `prepare`, `phases` | The phases of a run, before and under load |
+//! | `progress`, `totals`, `timeline`, `histogram_serde` | Live and cumulative figures that merge exactly |
+//! | `slice_result`, `outcome` | The result of a slice, and of the whole run |
 //! | `null` | An in-memory broker for measuring the generator's own limit |
 //! | `warm` | Ends the warm-up when two consecutive windows give similar results |
 //!
@@ -34,13 +41,18 @@
 //! - **Late sends measure the generator.** A send counts as late only if the connection could have accepted it.
 //! - **Memory is bounded** by connections × depth × batch size, because overdue records exist only in the schedule.
 //!   While a partition has no leader, up to 128 MiB of full batches are also queued.
-//! - All times are CLOCK_MONOTONIC nanoseconds, so they are comparable between processes on one machine.
+//! - Times are CLOCK_MONOTONIC nanoseconds, except in stamps and barriers, which use the workers' common clock.
 
 pub mod access;
+mod accumulator;
+mod barrier;
 mod batch_template;
+mod budget;
+mod buffers;
 pub mod check;
 pub mod client;
 pub mod clock;
+mod connect;
 mod consumer;
 mod coordinator;
 pub(crate) mod cpus;
@@ -49,34 +61,56 @@ mod delivery;
 mod event_loop;
 mod failover;
 mod first_write;
+pub mod group;
+pub mod histogram_serde;
 pub mod interval;
 mod keys;
+mod launch;
 mod leaders;
 mod login;
 pub mod null;
 mod outcome;
+mod phases;
 pub mod plan;
 mod poll;
 mod prepare;
+mod produce_request;
 mod producer;
+mod progress;
+pub mod provision;
 pub(crate) mod random;
 pub mod recorder;
+mod reporter;
 mod run;
 pub mod schedule;
 pub mod setup;
+mod sizes;
+mod slice;
+mod slice_result;
 mod socket;
 pub mod stamp;
 mod stream;
+mod supervisor;
+mod timeline;
+pub mod topics;
+mod totals;
 mod transaction;
+mod usage;
+mod validate;
 mod waiting;
+mod wakeups;
 pub mod warm;
+mod workers;
 
-pub use event_loop::{run, run_tracking_topic};
+pub use launch::{run, run_tracking_topic};
 pub use login::LoginError;
-pub use outcome::{Failover, Outcome, Phase, Progress};
-pub use prepare::{CALIBRATION, SetupTimes};
+pub use outcome::{Failover, MergeError, Outcome, PartialRun, merge};
+pub use prepare::CALIBRATION;
 pub use producer::LATE_NS;
+pub use progress::{Phase, Progress, ProgressMerger};
+pub use slice_result::SliceResult;
 pub use socket::SocketError;
+pub use totals::{SetupTimes, ThreadUsage, Totals};
 
 use client::ClientError;
 use wire::{ApiKey, DecodeError, ErrorCode};
@@ -114,6 +148,17 @@ pub enum LoadError {
     /// The last transactions stayed open, so that readers cannot come to the end.
     #[error("the broker did not commit the last transactions in time")]
     Uncommitted,
+    /// Coordination with the other workers failed.
+    #[error("{0}")]
+    Workers(String),
+    /// An error from a worker's stored result.
+    #[error("{message}")]
+    Reported {
+        /// The original message.
+        message: String,
+        /// The original's [`LoadError::is_connection`].
+        is_connection: bool,
+    },
     /// No common version.
     #[error("the broker and this client have no {api:?} version in common")]
     NoVersion {
@@ -129,4 +174,26 @@ pub enum LoadError {
         /// What came.
         what: &'static str,
     },
+}
+
+impl LoadError {
+    /// Whether a broker or worker was unreachable, as opposed to rejecting a request.
+    #[must_use]
+    pub fn is_connection(&self) -> bool {
+        match self {
+            LoadError::Client(error) => error.is_connection(),
+            LoadError::Reported { is_connection, .. } => *is_connection,
+            LoadError::Socket(_) | LoadError::Silent | LoadError::Uncommitted | LoadError::Workers(_) => true,
+            _ => false,
+        }
+    }
+
+    fn workers_missing(workers: &[usize]) -> LoadError {
+        let names: Vec<_> = workers.iter().map(|index| format!("worker {index}")).collect();
+        LoadError::Workers(format!(
+            "{} did not start, or ended before the load began; check the output there, and that all workers have the \
+             same arguments",
+            names.join(", ")
+        ))
+    }
 }

@@ -1,16 +1,30 @@
-//! What is to be sent, how, and for how long: plain settings, checked before anything starts.
+//! The settings of a run: topics, clients, rate and duration.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use super::access::ConnectionConfig;
 pub use super::keys::KeySpread;
 pub use super::schedule::{Arrivals, Stage};
-use super::stamp::STAMP_BYTES;
+pub use super::slice::Slice;
+pub use super::validate::PlanError;
 use super::warm::WarmRule;
 use engine::record::Codec;
 
-/// The most clients of one kind in a run: what one thread can poll with room to spare.
-pub const CLIENTS_MAX: usize = 4_096;
+/// The most consumers in a run, over all workers.
+pub const CLIENTS_MAX: usize = 100_000;
+
+/// The most producers in a run, over all workers.
+pub const PRODUCERS_MAX: usize = 1_000_000;
+
+/// The most partitions in a run, over all topics.
+pub const PARTITIONS_MAX: usize = 100_000;
+
+/// The most generator threads in one process.
+pub const THREADS_MAX: usize = 1_024;
+
+/// The most workers in a run. Each reads the heartbeats of all others.
+pub const WORKERS_MAX: usize = 256;
 
 /// The most requests in flight on one connection.
 pub const DEPTH_MAX: usize = 4_096;
@@ -18,8 +32,8 @@ pub const DEPTH_MAX: usize = 4_096;
 /// The most requests that an idempotent producer may have in flight: brokers remember as many batches.
 pub const IDEMPOTENT_DEPTH_MAX: usize = 5;
 
-/// The most streams (a producer's records in one partition): each has a ledger.
-pub const STREAMS_MAX: usize = 1 << 22;
+/// The most streams (a producer's records in one partition): the data check keeps state for each, per group.
+pub const STREAMS_MAX: usize = 1 << 25;
 
 /// The longest round trip that can be added. A run ends where nothing moves for ten seconds.
 pub const RTT_MAX: Duration = Duration::from_secs(5);
@@ -116,7 +130,7 @@ impl Acks {
 }
 
 /// When records are sent.
-#[derive(Clone, Copy, PartialEq, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug, serde::Serialize, serde::Deserialize)]
 pub enum Pace {
     /// Open loop: planned times, whatever the broker does.
     Open {
@@ -137,6 +151,16 @@ pub enum Pace {
 }
 
 impl Pace {
+    /// Turns a fraction of the maximum into a rate, once the maximum is known.
+    pub(super) fn resolved(self, max_records_per_s: Option<f64>) -> Pace {
+        match (self, max_records_per_s) {
+            (Pace::OfMax { share, arrivals }, Some(max)) => {
+                Pace::Open { records_per_s: max * share, arrivals }
+            }
+            _ => self,
+        }
+    }
+
     /// Whether records have planned times.
     #[must_use]
     pub fn is_open(self) -> bool {
@@ -231,18 +255,78 @@ impl Sizes {
     }
 }
 
-/// A whole run.
+/// One class of a weighted size distribution.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct WeightedSize {
+    /// The sizes in this class.
+    pub sizes: Sizes,
+    /// Its frequency relative to the other classes; above 0.
+    pub weight: f64,
+}
+
+/// Kafka's `group.protocol`.
+#[derive(
+    Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum GroupProtocol {
+    /// JoinGroup and SyncGroup, with client-side assignment.
+    #[default]
+    Classic,
+    /// ConsumerGroupHeartbeat, with server-side assignment (KIP-848).
+    Consumer,
+}
+
+impl std::fmt::Display for GroupProtocol {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            GroupProtocol::Classic => "classic",
+            GroupProtocol::Consumer => "consumer",
+        })
+    }
+}
+
+/// How consumers join their groups and commit offsets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Membership {
+    /// The rebalance protocol.
+    pub protocol: GroupProtocol,
+    /// Time between commits; zero commits after every fetch that returned records.
+    pub commit_interval: Duration,
+    /// Each topic has its own group IDs, as OpenMessaging Benchmark's subscriptions do, and members subscribe to
+    /// [`Plan::topics_of`]. Otherwise every member subscribes to all topics.
+    pub per_topic: bool,
+}
+
+/// This process's role in a run with several workers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Worker {
+    /// Its share of the clients.
+    pub slice: Slice,
+    /// The same for all workers, and written into every record.
+    pub run_id: u32,
+    /// The earliest start of the warm-up on the common clock. The load also waits until all workers are ready.
+    pub start_unix_ms: Option<i64>,
+    /// Added to this host's wall clock to obtain the common clock.
+    pub clock_offset_ns: i64,
+}
+
+/// A whole run. Client counts, rates and byte limits are totals over all workers.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Bootstrap addresses, `host:port`.
     pub brokers: Vec<String>,
     /// How connections to them are made.
     pub access: ConnectionConfig,
-    /// The topic; made by the run.
+    /// The topic's name, or the prefix of several topics.
     pub topic: String,
+    /// The number of topics.
+    pub topics: usize,
+    /// The topics exist already. Consumers start at their end offsets and ignore other clients' records.
+    pub existing_topic: bool,
     /// Configs of the topic, under Kafka's names.
     pub topic_configs: Vec<(String, String)>,
-    /// Its partitions.
+    /// Partitions per topic.
     pub partitions: usize,
     /// Its replicas; −1 lets the broker choose.
     pub replication: i16,
@@ -258,8 +342,12 @@ pub struct Plan {
     pub depth: usize,
     /// Sizes of values.
     pub sizes: Sizes,
+    /// If not empty, sizes are drawn from these classes, which all lie within `sizes`.
+    pub size_weights: Vec<WeightedSize>,
     /// What values are filled with.
     pub payload: Payload,
+    /// The number of distinct random payloads.
+    pub payload_pool: usize,
     /// Distinct keys; 0 sends none. With keys, a record's key chooses its partition.
     pub keys: u64,
     /// How often each key comes, in an open loop.
@@ -268,12 +356,16 @@ pub struct Plan {
     pub batch_bytes: usize,
     /// … or when its first record was planned this long ago.
     pub linger: Duration,
+    /// Kafka's `max.request.size`: a request carries batches of many partitions up to this size. `None` sends one batch each.
+    pub request_bytes: Option<usize>,
     /// Producers, each with a connection per leader.
     pub producers: usize,
     /// Consumers of a group, each with a connection per leader; partitions are dealt to them in turn.
     pub consumers: usize,
     /// Groups of consumers; each reads everything.
     pub groups: usize,
+    /// Makes them real consumer groups. `None` assigns partitions manually and commits nothing.
+    pub membership: Option<Membership>,
     /// In mode `both`: where they begin.
     pub start_at: StartAt,
     /// In mode `both`: readers of one more group that reads the preload from its start, again and again.
@@ -310,12 +402,16 @@ pub struct Plan {
     pub read_back: bool,
     /// Seed of arrivals, sizes, keys and payloads.
     pub seed: u64,
-    /// The CPU that the generator's thread is pinned to.
-    pub core: Option<usize>,
+    /// Generator threads in this process.
+    pub threads: usize,
+    /// Thread `i` is pinned to `cpus[i]` and busy-polls. A thread without an entry sleeps when idle.
+    pub cpus: Vec<usize>,
+    /// Set if this process runs only a slice of the workload.
+    pub worker: Option<Worker>,
 }
 
 /// Which records a topic may lose before they are read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub enum Expiry {
     /// None.
     Never,
@@ -325,160 +421,84 @@ pub enum Expiry {
     Superseded,
 }
 
-/// A plan that cannot be carried out.
-#[derive(Debug, thiserror::Error, PartialEq)]
-#[expect(missing_docs, reason = "the messages say it")]
-pub enum PlanError {
-    #[error(
-        "record size {got} is below {STAMP_BYTES} bytes, the minimum for the data check; use \
-         --record-size {STAMP_BYTES} or more"
-    )]
-    RecordTooSmall { got: usize },
-    #[error("invalid record size range {min}..{max}; write the smaller size first")]
-    SizesBackwards { min: usize, max: usize },
-    #[error("{name} must be between {min} and {max}, not {got}")]
-    OutOfRange { name: &'static str, got: usize, min: usize, max: usize },
-    #[error("the rate must be a positive number of records per second, not {0}")]
-    Rate(f64),
-    #[error("--warmup-window must be at least 1 ms and --warmup-tolerance between 0 and 1")]
-    WarmRule,
-    #[error("the fraction of the maximum rate must be above 0 % and at most 100 %, not {} %", .0 * 100.0)]
-    Share(f64),
-    #[error("in a rate plan, every duration and the first rate (also used for the warm-up) must be above 0")]
-    Stages,
-    #[error("--rate-plan, --batch-records and --key-spread require an open loop; give a rate with --rate")]
-    NeedsRate,
-    #[error("--catch-up reads preloaded records while producers run; use --mode both and --preload")]
-    CatchUp,
-    #[error(
-        "writing records before the run requires acknowledgements to learn their offsets; use --acks 1 or all"
-    )]
-    PreparedWithoutAcks,
-    #[error("preloaded records are not consumed in --mode produce; use --mode both")]
-    PreloadUnread,
-    #[error("--rtt must be at most {} s", RTT_MAX.as_secs())]
-    Rtt,
-    #[error("--duration must be at least 1 ms")]
-    NoWindow,
-    #[error("idempotent producers need acks=all; drop --idempotence or use --acks all")]
-    IdempotenceNeedsAll,
-    #[error("idempotent producers may have at most 5 requests in flight; use --depth 5 or less")]
-    IdempotenceDepth,
-    #[error(
-        "transactions need idempotent producers: --acks all, --depth 5 or less, and no --idempotence false"
-    )]
-    TransactionNeedsIdempotence,
-    #[error("--transactional must be at least one record or 1 ms, and at most {} s", TRANSACTION_TIME_MAX.as_secs())]
-    TransactionSize,
-    #[error("a closed loop needs acknowledgements; use --acks 1 or all, or give a rate with --rate")]
-    ClosedWithoutAcks,
-}
-
 impl Plan {
-    /// Checks that the plan makes sense by itself.
-    pub fn check(&self) -> Result<(), PlanError> {
-        let range = |name, got, min, max| {
-            if (min..=max).contains(&got) {
-                Ok(())
-            } else {
-                Err(PlanError::OutOfRange { name, got, min, max })
-            }
-        };
-        if self.sizes.min > self.sizes.max {
-            return Err(PlanError::SizesBackwards { min: self.sizes.min, max: self.sizes.max });
-        }
-        if self.sizes.min < STAMP_BYTES {
-            return Err(PlanError::RecordTooSmall { got: self.sizes.min });
-        }
-        range("--partitions", self.partitions, 1, 100_000)?;
-        range("--producers", self.producers, 1, CLIENTS_MAX)?;
-        range("--consumers", self.consumers, usize::from(self.mode != Mode::Produce), CLIENTS_MAX)?;
-        range("--depth", self.depth, 1, DEPTH_MAX)?;
-        range("--record-size", self.sizes.max, STAMP_BYTES, 64 << 20)?;
-        range("--batch-size", self.batch_bytes, 1, 256 << 20)?;
-        range("--partitions times --producers", self.partitions * self.producers, 1, STREAMS_MAX)?;
-        range("--groups", self.groups, 1, CLIENTS_MAX)?;
-        range("--groups times --consumers", self.groups * self.consumers, 0, CLIENTS_MAX)?;
-        range("--catch-up", self.catch_up, 0, CLIENTS_MAX)?;
-        range(
-            "--partitions times --producers times --groups",
-            self.partitions * self.producers * self.groups,
-            1,
-            STREAMS_MAX,
-        )?;
-        range("--batch-records", self.batch_records as usize, 1, 1 << 20)?;
-        range("--keys", self.keys as usize, 0, self.key_spread.keys_max())?;
-        self.check_pace()?;
-        self.check_transaction()?;
-        if self.catch_up > 0 && (self.mode != Mode::Both || self.preload_bytes == 0) {
-            return Err(PlanError::CatchUp);
-        }
-        let prepared = self.preload_bytes > 0 || matches!(self.pace, Pace::OfMax { .. });
-        if prepared && self.acks == Acks::None {
-            return Err(PlanError::PreparedWithoutAcks);
-        }
-        if self.mode == Mode::Produce && self.preload_bytes > 0 {
-            return Err(PlanError::PreloadUnread);
-        }
-        if self.rtt > RTT_MAX {
-            return Err(PlanError::Rtt);
-        }
-        if self.duration < Duration::from_millis(1) {
-            return Err(PlanError::NoWindow);
-        }
-        if let Some(rule) = self.warm_rule
-            && (rule.window < Duration::from_millis(1) || !(0.0..=1.0).contains(&rule.tolerance))
-        {
-            return Err(PlanError::WarmRule);
-        }
-        if self.idempotence && self.acks != Acks::All {
-            return Err(PlanError::IdempotenceNeedsAll);
-        }
-        if self.idempotence && self.depth > IDEMPOTENT_DEPTH_MAX {
-            return Err(PlanError::IdempotenceDepth);
-        }
-        if self.pace == Pace::Closed && self.acks == Acks::None && self.mode.produces() {
-            return Err(PlanError::ClosedWithoutAcks);
-        }
-        Ok(())
+    /// Partitions of all topics. The generator numbers them `topic * partitions + partition`.
+    #[must_use]
+    pub fn total_partitions(&self) -> usize {
+        self.topics.saturating_mul(self.partitions)
     }
 
-    fn check_transaction(&self) -> Result<(), PlanError> {
-        let lengths = Duration::from_millis(1)..=TRANSACTION_TIME_MAX;
-        match self.transaction {
-            Some(TransactionSize::Records(0)) => Err(PlanError::TransactionSize),
-            Some(TransactionSize::Time(length)) if !lengths.contains(&length) => {
-                Err(PlanError::TransactionSize)
-            }
-            Some(_) if !self.idempotence => Err(PlanError::TransactionNeedsIdempotence),
-            _ => Ok(()),
+    /// The name of each topic. A single topic has no suffix.
+    #[must_use]
+    pub fn topic_names(&self) -> Vec<String> {
+        match self.topics {
+            1 => vec![self.topic.clone()],
+            topics => (0..topics).map(|index| format!("{}-{index}", self.topic)).collect(),
         }
     }
 
-    fn check_pace(&self) -> Result<(), PlanError> {
-        match self.pace {
-            Pace::Open { records_per_s, .. } if !(records_per_s.is_finite() && records_per_s > 0.0) => {
-                return Err(PlanError::Rate(records_per_s));
-            }
-            Pace::OfMax { share, .. } if !(share > 0.0 && share <= 1.0) => {
-                return Err(PlanError::Share(share));
-            }
-            _ => {}
+    /// The topics of client `index` out of `clients`. As in OpenMessaging Benchmark, each client has one topic. With fewer
+    /// clients than topics, each has several consecutive ones.
+    #[must_use]
+    pub fn topics_of(&self, index: usize, clients: usize) -> Range<usize> {
+        if clients >= self.topics {
+            index % self.topics..index % self.topics + 1
+        } else {
+            index * self.topics / clients..(index + 1) * self.topics / clients
         }
-        let shaped =
-            !self.stages.is_empty() || self.batch_records > 1 || self.key_spread != KeySpread::Uniform;
-        if shaped && !self.pace.is_open() {
-            return Err(PlanError::NeedsRate);
-        }
-        let sound = |s: &Stage| s.records_per_s.is_finite() && s.records_per_s >= 0.0 && !s.length.is_zero();
-        let leads = self.stages.first().is_none_or(|s| s.records_per_s > 0.0);
-        if !leads || !self.stages.iter().all(sound) {
-            return Err(PlanError::Stages);
-        }
-        Ok(())
     }
 
-    /// What the topic's own settings do to records that nobody has read.
+    /// The partitions of [`Plan::topics_of`], as flat indexes.
+    #[must_use]
+    pub fn partitions_of(&self, index: usize, clients: usize) -> Range<usize> {
+        let topics = self.topics_of(index, clients);
+        topics.start * self.partitions..topics.end * self.partitions
+    }
+
+    /// The partitions of consumer `index` out of `consumers` under manual assignment. A topic's consumers take its
+    /// partitions round-robin.
+    pub fn assigned_to(&self, index: usize, consumers: usize) -> impl Iterator<Item = usize> + use<> {
+        let sharing = (consumers - index % self.topics).div_ceil(self.topics);
+        self.partitions_of(index, consumers).skip(index / self.topics).step_by(sharing)
+    }
+
+    /// The share of the workload that this process runs.
+    #[must_use]
+    pub fn slice(&self) -> Slice {
+        self.worker.map_or(Slice::WHOLE, |worker| worker.slice)
+    }
+
+    /// The earliest start of the load on the common clock; 0 if there is none.
+    pub(super) fn earliest_start_ns(&self) -> u64 {
+        let unix_ms = self.worker.and_then(|worker| worker.start_unix_ms).unwrap_or(0);
+        unix_ms.max(0).saturating_mul(1_000_000) as u64
+    }
+
+    /// The most threads that would each have a client in this process.
+    #[must_use]
+    pub fn useful_threads(&self) -> usize {
+        let consumers = if self.mode.fetches() { self.groups.saturating_mul(self.consumers) } else { 0 };
+        let producers = if self.mode.produces() { self.producers } else { 0 };
+        self.slice().clients(producers.saturating_add(consumers)).len().clamp(1, THREADS_MAX)
+    }
+
+    /// The CPU of the first generator thread.
+    #[must_use]
+    pub fn core(&self) -> Option<usize> {
+        self.cpus.first().copied()
+    }
+
+    /// The mean size of a record's value, in bytes.
+    #[must_use]
+    pub fn value_bytes_mean(&self) -> f64 {
+        if self.size_weights.is_empty() {
+            return self.sizes.mean();
+        }
+        let total: f64 = self.size_weights.iter().map(|size| size.weight).sum();
+        self.size_weights.iter().map(|size| size.sizes.mean() * size.weight).sum::<f64>() / total
+    }
+
+    /// Which unread records the topic's settings allow the broker to delete.
     #[must_use]
     pub fn expiry(&self) -> Expiry {
         let any = |is: fn(&str, &str) -> bool| self.topic_configs.iter().any(|(name, value)| is(name, value));
@@ -494,6 +514,6 @@ impl Plan {
     /// Bytes of keys and values that a record has in the mean.
     #[must_use]
     pub fn record_bytes_mean(&self) -> f64 {
-        self.sizes.mean() + if self.keys > 0 { super::batch_template::KEY_BYTES as f64 } else { 0.0 }
+        self.value_bytes_mean() + if self.keys > 0 { super::batch_template::KEY_BYTES as f64 } else { 0.0 }
     }
 }

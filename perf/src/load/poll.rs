@@ -5,8 +5,8 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
-use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
+use rustix::event::{PollFd, PollFlags, Timespec};
 
 /// The most events taken at once; the rest come with the next poll.
 const EVENTS_MAX: usize = 256;
@@ -35,8 +35,17 @@ impl Poll {
         Ok(epoll::add(&self.epoll, socket, EventData::new_u64(token as u64), flags)?)
     }
 
-    /// What is ready now. Never waits: the generator owns its core, and a sleep would cost more than
-    /// the latencies that it measures.
+    /// Sleeps until a socket is ready, for `timeout` at most. Uses `ppoll` on the epoll descriptor, because `epoll_wait`
+    /// rounds its timeout up to a millisecond, which would make sends late.
+    pub(super) fn sleep(&self, timeout: Duration) -> io::Result<()> {
+        let timeout = Timespec { tv_sec: timeout.as_secs() as i64, tv_nsec: timeout.subsec_nanos().into() };
+        match rustix::event::poll(&mut [PollFd::new(&self.epoll, PollFlags::IN)], Some(&timeout)) {
+            Ok(_) | Err(rustix::io::Errno::INTR) => Ok(()),
+            Err(e) => Err(e.into()),
+        }
+    }
+
+    /// The sockets that are ready now.
     pub(super) fn now(&self, ready: &mut Vec<SocketEvent>) -> io::Result<()> {
         self.within(Duration::ZERO, ready)
     }

@@ -1,99 +1,83 @@
-//! What precedes the load: the first record of each partition, a preload, and, where a share of the maximum is asked for,
-//! the maximum.
+//! The phases before the load: the first record of each partition, the preload, and finding the maximum rate.
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use super::LoadError;
+use super::barrier::BarrierState;
 use super::clock::now_ns;
 use super::event_loop::EventLoop;
 use super::first_write::touch;
-use super::outcome::Phase;
 use super::plan::Pace;
+use super::progress::Phase;
+use super::totals::SetupTimes;
 
-/// How long the closed loop runs that finds the maximum, of which a plan takes a share. Its second half counts.
+/// The length of the closed loop that finds the maximum rate. Only its second half counts.
 pub const CALIBRATION: Duration = Duration::from_secs(6);
 
-/// What making the topic ready took, each from the request that creates it, milliseconds.
-#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct SetupTimes {
-    /// Until the request was answered.
-    pub created_ms: f64,
-    /// Until every partition had a leader.
-    pub led_ms: f64,
-    /// Until one record was acknowledged in each partition.
-    pub touched_ms: f64,
-}
-
 impl EventLoop<'_> {
-    /// Prepares the topic; from here on, the load's own pace and bytes count.
-    pub(super) fn prepare(&mut self) -> Result<(), LoadError> {
-        self.touch_all()?;
+    /// Prepares the topics, whose creation began at `began_ns`. Afterwards every slice knows their end offsets.
+    pub(super) fn prepare(&mut self, setup: SetupTimes, began_ns: u64) -> Result<(), LoadError> {
+        self.report(now_ns());
+        // Every worker must have read the start offsets before the first record is written.
+        self.barrier(BarrierState::default())?;
+        if self.slice.owns(0) && !self.stopped() {
+            touch(&self.run, &mut self.tally, self.producers[0].identity(), self.stop)?;
+            self.tally.setup = Some(SetupTimes { touched_ms: (now_ns() - began_ns) as f64 / 1e6, ..setup });
+        }
         if self.run.plan.preload_bytes > 0 {
             self.preload()?;
         }
         let one_way = self.run.plan.rtt / 2;
         self.producers.iter_mut().for_each(|producer| producer.way.delay(one_way));
-        if let Pace::OfMax { share, arrivals } = self.run.plan.pace {
-            let max = self.calibrate()?;
-            self.max_records_per_s = Some(max);
-            self.run.plan.pace = Pace::Open { records_per_s: max * share, arrivals };
-        }
-        self.run.pace = self.run.plan.pace;
-        self.run.bytes_max = self.tally.bytes_sent.saturating_add(self.run.plan.bytes_max);
-        self.bytes_before = self.tally.bytes_sent;
-        self.tally.prepared = self.tally.ledgers.clone();
-        self.prepared_ends = self.tally.ends.clone();
-        Ok(())
-    }
-
-    fn touch_all(&mut self) -> Result<(), LoadError> {
-        self.enter(Phase::Touch, now_ns(), Duration::ZERO);
-        let identity = self.producers[0].identity();
-        touch(&self.run, &mut self.tally, identity, self.stop)?;
-        self.setup.touched_ms = (now_ns() - self.began_ns) as f64 / 1e6;
-        Ok(())
-    }
-
-    /// Writes so many bytes in a closed loop.
-    fn preload(&mut self) -> Result<(), LoadError> {
-        self.run.pace = Pace::Closed;
-        self.run.bytes_max = self.tally.bytes_sent.saturating_add(self.run.plan.preload_bytes);
-        self.enter(Phase::Preload, now_ns(), Duration::ZERO);
-        let written = self.until_quiet(u64::MAX, Duration::MAX, |d| {
-            let enough = d.tally.bytes_sent >= d.run.bytes_max;
-            let drained = || d.producers.iter().all(|p| p.is_drained(&d.run, &d.tally, u64::MAX));
-            d.stopped() || (enough && drained())
+        let calibrates = matches!(self.run.plan.pace, Pace::OfMax { .. });
+        let records_per_s = if calibrates { self.calibrate()? } else { 0.0 };
+        let sum = self.barrier(BarrierState {
+            records_per_s,
+            ends: self.tally.ends.clone(),
+            ..BarrierState::default()
         })?;
+        // The rate must be positive even if nothing was acknowledged.
+        self.tally.max_records_per_s = calibrates.then_some(sum.records_per_s.max(1.0));
+        self.run.plan.pace = self.run.plan.pace.resolved(self.tally.max_records_per_s);
+        (self.run.pace, self.run.bytes_max) = (self.run.plan.pace, u64::MAX);
+        self.tally.ledgers.mark_prepared();
+        Ok(())
+    }
+
+    /// Writes this slice's share of the preload in a closed loop.
+    fn preload(&mut self) -> Result<(), LoadError> {
+        self.barrier(BarrierState::default())?;
+        let bytes = self.slice.share(self.run.plan.preload_bytes, self.run.plan.producers);
+        (self.run.pace, self.run.bytes_max) = (Pace::Closed, self.tally.bytes_sent.saturating_add(bytes));
+        self.enter(Phase::Preload, now_ns(), Duration::ZERO);
+        self.send_until(u64::MAX);
+        let is_written =
+            |this: &Self| this.tally.bytes_sent >= this.run.bytes_max && this.is_drained(u64::MAX);
+        let written = self.until_quiet(Duration::MAX, |this| this.stopped() || is_written(this))?;
+        self.send_until(0);
         if written { Ok(()) } else { Err(LoadError::Silent) }
     }
 
-    /// The records per second of a closed loop.
+    /// This slice's records per second while all slices run a closed loop.
     fn calibrate(&mut self) -> Result<f64, LoadError> {
+        self.barrier(BarrierState::default())?;
         (self.run.pace, self.run.bytes_max) = (Pace::Closed, u64::MAX);
-        let began = now_ns();
-        let (half, end) = (began + CALIBRATION.as_nanos() as u64 / 2, began + CALIBRATION.as_nanos() as u64);
-        self.enter(Phase::Calibrate, began, CALIBRATION);
-        let mut at_half = None;
-        let mut now = began;
-        while now < end && !self.stopped() {
-            now = self.turn(end)?;
-            if now >= half {
-                at_half.get_or_insert((now, self.tally.records_acked));
-            }
-        }
-        let acked = self.tally.records_acked;
-        let answered = self.until_quiet(end, self.run.plan.answers_max, |d| {
-            d.producers.iter().all(|p| p.is_drained(&d.run, &d.tally, end))
-        })?;
-        // What arrived later would lie among the load's records.
-        if !answered {
+        let began_ns = now_ns();
+        let end_ns = began_ns + CALIBRATION.as_nanos() as u64;
+        self.enter(Phase::Calibrate, began_ns, CALIBRATION);
+        self.send_until(end_ns);
+        let (from_ns, before) = (self.run_until(began_ns.midpoint(end_ns))?, self.tally.records_acked);
+        let (until_ns, after) = (self.run_until(end_ns)?, self.tally.records_acked);
+        self.send_until(0);
+        // Records that arrived later would be mixed with those of the load.
+        if !self.until_quiet(self.run.plan.answers_max, |this| this.is_drained(0))? {
             return Err(LoadError::Silent);
         }
-        let (from, before) = at_half.unwrap_or((began, 0));
-        let per_s = (acked - before) as f64 * 1e9 / (now - from).max(1) as f64;
-        // Nothing answered within half the time: the share of it must still be a rate.
-        Ok(per_s.max(1.0))
+        Ok((after - before) as f64 * 1e9 / (until_ns - from_ns).max(1) as f64)
+    }
+
+    /// Whether everything scheduled before `end_ns` has been sent and has its response.
+    pub(super) fn is_drained(&self, end_ns: u64) -> bool {
+        self.producers.iter().all(|producer| producer.is_drained(&self.run, &self.tally, end_ns))
     }
 }

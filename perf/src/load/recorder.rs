@@ -39,6 +39,11 @@ impl Recorder {
         }
     }
 
+    /// Sets the window before anything has been measured, and keeps the live figures.
+    pub(super) fn open_window(&mut self, window: std::ops::Range<u64>) {
+        (self.cut_ns, self.window) = (window.start, window);
+    }
+
     /// Takes a latency that ended at `now_ns` and belongs to work planned at `planned_ns`: only work
     /// planned within the window counts, however late it ends. In a closed loop the plan is the send.
     pub fn latency(&mut self, clock: LatencyKind, planned_ns: u64, from_ns: u64, now_ns: u64) {
@@ -75,7 +80,8 @@ impl Recorder {
     pub fn cut(&mut self, now_ns: u64) {
         loop {
             let next = self.cut_ns.saturating_add(self.interval_ns);
-            if now_ns < next || next > self.window.end {
+            // The last interval stays open for responses that arrive after the window.
+            if now_ns <= next || next >= self.window.end {
                 return;
             }
             self.close(next);
@@ -96,40 +102,53 @@ impl Recorder {
         taken
     }
 
-    /// The window up to `now_ns` at most, merged and cut. Latencies that ended after the last cut
-    /// (acknowledgements that came while the load drained) count in the last interval.
+    /// The intervals that were completed since the last call.
+    pub fn take_intervals(&mut self) -> Vec<Interval> {
+        std::mem::take(&mut self.intervals)
+    }
+
+    /// Completes the last interval at `now_ns` at the latest. It includes responses that arrived after the window.
+    pub fn close_window(&mut self, now_ns: u64) {
+        self.end_at(now_ns);
+        self.cut(now_ns);
+        if self.window.end > self.cut_ns {
+            self.close(self.window.end);
+        }
+    }
+
+    /// Closes the window and sums the intervals that have not been taken.
     #[must_use]
     pub fn finish(mut self, now_ns: u64) -> Measurements {
-        self.cut(now_ns);
-        let end = now_ns.min(self.window.end);
-        if end > self.cut_ns {
-            self.close(end);
-        } else if let Some(last) = self.intervals.last_mut() {
-            last.add(&self.current);
-        }
-        let mut whole = Interval::default();
-        self.intervals.iter().for_each(|interval| whole.add(interval));
-        let wall = Duration::from_nanos(end.saturating_sub(self.window.start));
-        Measurements { wall, counts: whole.counts, latency: whole.latency, intervals: self.intervals }
+        self.close_window(now_ns);
+        Measurements::of(self.intervals)
     }
 }
 
 /// Transactions whose commits were answered within the window.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Commits {
     /// Records in them.
     pub records: u64,
     /// Requests that were refused for now, and sent again.
     pub retries: u64,
     /// From EndTxn to its answer, ns.
+    #[serde(with = "super::histogram_serde")]
     pub commit: Histogram<u64>,
     /// From the moment that a transaction takes no more records to that answer, ns.
+    #[serde(with = "super::histogram_serde")]
     pub pause: Histogram<u64>,
 }
 
 impl Commits {
     pub(super) fn new() -> Commits {
         Commits { records: 0, retries: 0, commit: latency_histogram(), pause: latency_histogram() }
+    }
+
+    pub(super) fn add(&mut self, other: &Commits) {
+        self.records += other.records;
+        self.retries += other.retries;
+        self.commit.add(&other.commit).expect("the histogram grows as needed");
+        self.pause.add(&other.pause).expect("the histogram grows as needed");
     }
 
     pub(super) fn record(&mut self, records: u64, commit_ns: u64, pause_ns: u64) {
@@ -150,6 +169,16 @@ pub struct Measurements {
     pub latency: LatencySet,
     /// The window, cut.
     pub intervals: Vec<Interval>,
+}
+
+impl Measurements {
+    /// Sums the intervals of a window.
+    #[must_use]
+    pub fn of(intervals: Vec<Interval>) -> Measurements {
+        let mut whole = Interval::default();
+        intervals.iter().for_each(|interval| whole.merge(interval));
+        Measurements { wall: whole.length, counts: whole.counts, latency: whole.latency, intervals }
+    }
 }
 
 #[cfg(test)]

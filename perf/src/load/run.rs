@@ -1,42 +1,89 @@
-//! What producers and consumers of one run share: facts that never change, and the tally.
+//! What the producers and consumers of one thread share: the run's context and its counters.
 
 use std::collections::BTreeMap;
 
-use uuid::Uuid;
 use wire::{ApiKey, ErrorCode};
 
 use super::LoadError;
 use super::batch_template::Filler;
-use super::check::{Checker, DataCheckCounts, SentSequences};
+use super::buffers::Buffers;
+use super::check::{Checker, Ledgers, SentSequences};
 use super::client::Versions;
+use super::clock::CommonClock;
+use super::group::GroupStats;
 use super::keys::Keys;
 use super::leaders::Leaders;
-use super::plan::{Expiry, Pace, Plan};
+use super::plan::{Pace, Plan};
 use super::recorder::{Commits, Recorder};
+use super::topics::{Topics, TopicsView};
+use super::totals::{SetupTimes, ThreadUsage, Totals};
 
-/// Facts of a run.
+/// Settings and metadata that clients read. Each thread has its own copy.
 #[derive(Debug)]
 pub(super) struct RunContext {
     pub(super) plan: Plan,
-    /// Random: stands in every stamp.
+    /// Written into every stamp.
     pub(super) id: u32,
-    /// How records are sent now: a preload is a closed loop whatever the plan says.
+    clock: CommonClock,
+    /// The current pace. A preload is a closed loop whatever the plan says.
     pub(super) pace: Pace,
-    /// The run stops sending at this many bytes.
+    /// This thread stops sending at this many bytes.
     pub(super) bytes_max: u64,
-    pub(super) topic_id: Uuid,
+    pub(super) topics: Topics,
     pub(super) produce_version: i16,
     pub(super) fetch_version: i16,
-    /// `None` from brokers that cannot say where a log starts.
+    /// `None` if the broker does not support ListOffsets.
     pub(super) offsets_version: Option<i16>,
     /// `None` in a run without transactions.
     pub(super) transactions: Option<TransactionProtocol>,
     pub(super) leaders: Leaders,
     pub(super) filler: Filler,
     pub(super) keys: Keys,
+    pub(super) buffers: Buffers,
 }
 
 impl RunContext {
+    pub(super) fn new(
+        plan: &Plan,
+        id: u32,
+        clock: CommonClock,
+        view: &TopicsView,
+        versions: &Versions,
+    ) -> Result<RunContext, LoadError> {
+        if view.leaders.len() != plan.total_partitions() {
+            return Err(LoadError::Unexpected { what: "topic metadata with an unexpected partition count" });
+        }
+        let version = |api| versions.of(api).ok_or(LoadError::NoVersion { api });
+        let transactions = plan.transaction.map(|_| TransactionProtocol::choose(versions)).transpose()?;
+        Ok(RunContext {
+            plan: plan.clone(),
+            id,
+            clock,
+            pace: plan.pace,
+            bytes_max: u64::MAX,
+            topics: view.topics.clone(),
+            produce_version: transactions
+                .map_or(version(ApiKey::Produce)?, |protocol| protocol.produce_version),
+            fetch_version: version(ApiKey::Fetch)?,
+            offsets_version: versions.of(ApiKey::ListOffsets),
+            transactions,
+            leaders: Leaders::new(view)?,
+            filler: Filler::new(plan),
+            keys: Keys::new(plan.keys, plan.key_spread),
+            buffers: Buffers::default(),
+        })
+    }
+
+    /// Converts a monotonic time to the workers' common clock.
+    pub(super) fn stamp_ns(&self, local_ns: u64) -> u64 {
+        self.clock.common_ns(local_ns)
+    }
+
+    /// The inverse of [`RunContext::stamp_ns`].
+    pub(super) fn local_ns(&self, stamp_ns: u64) -> u64 {
+        self.clock.local_ns(stamp_ns)
+    }
+
     /// It begins with the topic, so that one prefix serves the ACLs of both.
     pub(super) fn transactional_id(&self, producer: usize) -> String {
         format!("{}-{producer}", self.plan.topic)
@@ -77,41 +124,31 @@ impl TransactionProtocol {
     }
 }
 
-/// Readers that share the partitions among them, and what they found.
-#[derive(Debug)]
-pub(super) struct Group {
-    pub(super) checker: Checker,
-    /// Whether it should have read everything when the run ends.
-    pub(super) whole: bool,
-}
-
-/// What a run counts.
+/// What one thread counts.
 #[derive(Debug)]
 pub(super) struct RunCounters {
     pub(super) recorder: Recorder,
     pub(super) commits: Commits,
-    /// One for each group of readers, in the order in which they began.
-    pub(super) groups: Vec<Group>,
-    run_id: u32,
-    partitions: usize,
-    expiry: Expiry,
-    /// The ledgers as they were when the load began: what was prepared for it.
-    pub(super) prepared: Vec<SentSequences>,
-    /// `partition * producers + producer`.
-    pub(super) ledgers: Vec<SentSequences>,
-    producers: usize,
+    pub(super) group_stats: GroupStats,
+    pub(super) checker: Checker,
+    pub(super) ledgers: Ledgers,
+    pub(super) setup: Option<SetupTimes>,
+    pub(super) max_records_per_s: Option<f64>,
+    /// For the live lag: records read up to the last report, and preloaded records that no group will read.
+    pub(super) records_consumed: u64,
+    pub(super) records_skipped: u64,
     /// Acknowledged end offset of each partition.
     pub(super) ends: Vec<i64>,
     pub(super) records_sent: u64,
     pub(super) bytes_sent: u64,
     pub(super) records_acked: u64,
-    /// Records whose answer never came.
+    /// Records that received no response.
     pub(super) unanswered: u64,
     /// Requests and records refused, by error code.
     pub(super) errors: BTreeMap<i16, u64>,
-    /// Partitions whose leader said no or is gone, and its index.
+    /// Partitions whose leader rejected a request or disconnected, with that broker's index.
     pub(super) strays: Vec<(usize, usize)>,
-    /// Partitions that lost their leader under load, and the longest time that a batch of each waited for an answer, ns.
+    /// Partitions that lost their leader under load, and the longest time that a batch of each waited for a response, ns.
     pub(super) waits: BTreeMap<usize, u64>,
     window: std::ops::Range<u64>,
     /// Records planned within the window.
@@ -124,14 +161,14 @@ impl RunCounters {
         RunCounters {
             recorder: Recorder::new(u64::MAX, u64::MAX, plan.interval),
             commits: Commits::new(),
-            groups: Vec::new(),
-            run_id,
-            partitions: plan.partitions,
-            expiry: plan.expiry(),
-            prepared: Vec::new(),
-            ledgers: vec![SentSequences::default(); plan.partitions * plan.producers],
-            producers: plan.producers,
-            ends: vec![0; plan.partitions],
+            group_stats: GroupStats::default(),
+            checker: Checker::new(run_id, plan.producers, plan.expiry(), plan.existing_topic),
+            ledgers: Ledgers::default(),
+            setup: None,
+            max_records_per_s: None,
+            records_consumed: 0,
+            records_skipped: 0,
+            ends: vec![0; plan.total_partitions()],
             records_sent: 0,
             bytes_sent: 0,
             records_acked: 0,
@@ -146,38 +183,39 @@ impl RunCounters {
     }
 
     /// From now on, what is planned in `window` is measured.
-    pub(super) fn open_window(&mut self, window: std::ops::Range<u64>, plan: &Plan) {
-        self.recorder = Recorder::new(window.start, window.end, plan.interval);
+    pub(super) fn open_window(&mut self, window: std::ops::Range<u64>) {
+        self.recorder.open_window(window.clone());
         self.window = window;
     }
 
-    /// A new group of readers; returns its number.
-    pub(super) fn open_group(&mut self, whole: bool) -> usize {
-        let checker = Checker::new(self.run_id, self.partitions, self.producers, self.expiry);
-        self.groups.push(Group { checker, whole });
-        self.groups.len() - 1
+    /// Grows whenever a record is sent, acknowledged or read.
+    pub(super) fn records_moved(&self) -> u64 {
+        self.records_sent + self.records_acked + self.checker.records_read()
     }
 
-    /// What all groups found so far, losses apart.
-    pub(super) fn findings(&self) -> DataCheckCounts {
-        let mut sum = DataCheckCounts::default();
-        self.groups.iter().for_each(|group| sum.add(&group.checker.findings()));
-        sum
-    }
-
-    /// Readers did not come to the end: what is missing there was not compacted.
-    pub(super) fn excuse_no_compaction(&mut self) {
-        self.groups.iter_mut().for_each(|group| group.checker.excuse_no_compaction());
-    }
-
-    /// What each group found; unless `whole`, no group was to read everything.
-    pub(super) fn finish(&mut self, whole: bool) -> Vec<DataCheckCounts> {
-        let groups = std::mem::take(&mut self.groups).into_iter();
-        groups.map(|group| group.checker.finish(&self.ledgers, group.whole && whole)).collect()
+    pub(super) fn totals(&self, run: &RunContext, usage: ThreadUsage) -> Totals {
+        let failed_over = (0..self.ends.len()).filter(|partition| run.leaders.were_missed(*partition, 1));
+        let started = self.window.start != u64::MAX;
+        Totals {
+            records_sent: self.records_sent,
+            records_acked: self.records_acked,
+            unanswered: self.unanswered,
+            errors: self.errors.clone(),
+            records_planned: self.records_planned,
+            started_unix_ms: started.then(|| (run.stamp_ns(self.window.start) / 1_000_000) as i64),
+            transactions: run.transactions.map(|protocol| (protocol.number(), self.commits.clone())),
+            groups: run.plan.membership.map(|_| self.group_stats.clone()),
+            failovers: failed_over
+                .map(|partition| (partition, self.waits.get(&partition).copied().unwrap_or(0)))
+                .collect(),
+            threads: vec![usage],
+            setup: self.setup,
+            max_records_per_s: self.max_records_per_s,
+        }
     }
 
     pub(super) fn ledger(&mut self, partition: usize, producer: usize) -> &mut SentSequences {
-        &mut self.ledgers[partition * self.producers + producer]
+        self.ledgers.stream(partition, producer)
     }
 
     /// When measuring begins.

@@ -5,7 +5,7 @@
 //! | 0–3 | run: random per run; a record of another run is counted as foreign |
 //! | 4–7 | producer, from 0 |
 //! | 8–15 | sequence: 0, 1, 2 … per producer and partition |
-//! | 16–23 | planned time, CLOCK_MONOTONIC ns |
+//! | 16–23 | planned time, Unix nanoseconds on the workers' common clock |
 //!
 //! All little-endian. What follows is payload, covered by the batch's CRC.
 
@@ -21,7 +21,7 @@ pub struct Stamp {
     pub producer: u32,
     /// The record's number within its producer and partition.
     pub sequence: u64,
-    /// When it should have been sent, CLOCK_MONOTONIC ns.
+    /// When it should have been sent, Unix nanoseconds on the workers' common clock.
     pub planned_ns: u64,
 }
 

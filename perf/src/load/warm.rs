@@ -54,7 +54,7 @@ pub enum WarmEnd {
 }
 
 /// One window of load before measuring.
-#[derive(Clone, Copy, PartialEq, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct WarmWindow {
     /// From the start of the load.
     pub start: Duration,
@@ -81,7 +81,7 @@ impl WarmWindow {
 }
 
 /// What a warm-up did.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct WarmUp {
     /// Why it ended.
     pub end: WarmEnd,
@@ -162,16 +162,6 @@ impl WarmUpTracker {
 
     fn near(&self, a: f64, b: f64) -> bool {
         (a - b).abs() <= self.rule.tolerance * a.max(b)
-    }
-
-    /// Whether it has lasted as long as it may.
-    pub(super) fn is_over(&self, now_ns: u64) -> bool {
-        u128::from(now_ns - self.began_ns) >= self.rule.max.as_nanos()
-    }
-
-    /// Whether it has lasted at least `min`.
-    pub(super) fn lasted(&self, min: Duration, now_ns: u64) -> bool {
-        u128::from(now_ns - self.began_ns) >= min.as_nanos()
     }
 
     pub(super) fn finish(self, end: WarmEnd, untouched: usize, now_ns: u64) -> WarmUp {
@@ -258,11 +248,10 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_not_agreement_and_time_ends_it() {
+    fn silence_is_not_agreement() {
         let mut w = warming(None);
         feed(&mut w, &[(0, 1), (0, 1)]);
         assert!(!w.agrees());
-        assert!(!w.is_over(59 * SECOND_NS) && w.is_over(60 * SECOND_NS));
         let done = w.finish(WarmEnd::Time, 3, 60 * SECOND_NS);
         assert_eq!((done.end, done.untouched, done.windows.len()), (WarmEnd::Time, 3, 2));
         assert_eq!(done.windows[1].p50_ns, None);

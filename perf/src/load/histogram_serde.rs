@@ -1,0 +1,50 @@
+//! For `#[serde(with)]`: a histogram as Base64 of HdrHistogram's lossless V2 encoding.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use hdrhistogram::Histogram;
+use hdrhistogram::serialization::{self, Serializer as _, V2Serializer};
+use serde::{Deserialize, Deserializer, Serializer, de, ser};
+
+/// Writes a histogram.
+pub fn serialize<S: Serializer>(histogram: &Histogram<u64>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&encode::<S::Error>(histogram)?)
+}
+
+/// Reads a histogram, which grows as needed.
+pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Histogram<u64>, D::Error> {
+    decode(&String::deserialize(deserializer)?)
+}
+
+fn encode<E: ser::Error>(histogram: &Histogram<u64>) -> Result<String, E> {
+    let mut bytes = Vec::new();
+    V2Serializer::new().serialize(histogram, &mut bytes).map_err(E::custom)?;
+    Ok(BASE64_STANDARD.encode(bytes))
+}
+
+fn decode<E: de::Error>(text: &str) -> Result<Histogram<u64>, E> {
+    let bytes = BASE64_STANDARD.decode(text).map_err(E::custom)?;
+    let mut histogram =
+        serialization::Deserializer::new().deserialize(&mut bytes.as_slice()).map_err(E::custom)?;
+    histogram.auto(true);
+    Ok(histogram)
+}
+
+/// The same for an optional histogram.
+pub(super) mod optional {
+    use hdrhistogram::Histogram;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(
+        histogram: &Option<Histogram<u64>>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        histogram.as_ref().map(super::encode::<S::Error>).transpose()?.serialize(serializer)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Histogram<u64>>, D::Error> {
+        Option::<String>::deserialize(deserializer)?.as_deref().map(super::decode).transpose()
+    }
+}

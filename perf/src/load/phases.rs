@@ -1,0 +1,306 @@
+//! One thread's way through the load: joining groups, warm-up, window, drain and read-back.
+//!
+//! All slices pass the same sequence of barriers, so a decision that affects the sequence uses only the plan and barrier sums.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::LoadError;
+use super::barrier::BarrierState;
+use super::budget::ByteBudget;
+use super::check::ReadEnd;
+use super::clock::now_ns;
+use super::consumer::{Consumer, ConsumerAssignment, Role, leave_groups};
+use super::event_loop::{CHECK_NS, EventLoop, QUIET_MAX};
+use super::plan::{Acks, Mode, Plan, StartAt};
+use super::producer::Producer;
+use super::progress::Phase;
+use super::slice_result::SliceResult;
+use super::warm::{self, WarmEnd, WarmRule};
+
+/// Consumers per worker that read everything back. Workers must agree on it without knowing each other's thread counts.
+const READ_BACK_CONSUMERS: usize = 4;
+
+/// How long the load waits for balanced group assignments. Kafka needs several heartbeat intervals.
+const JOIN_MAX_NS: u64 = 60_000_000_000;
+
+/// How long a slice waits for its own consumers before it compares progress with the others.
+const ROUND: Duration = Duration::from_millis(250);
+
+/// From the last arrival at the final barrier to the start of the load, so that every thread or worker learns of it in time.
+const THREAD_LEAD_NS: u64 = 4 * CHECK_NS;
+const WORKER_LEAD_NS: u64 = 500_000_000;
+
+pub(super) struct LoadPhases<'a> {
+    event_loop: EventLoop<'a>,
+    plan: &'a Plan,
+    /// The offset of each partition before the run's first record, and before the load's.
+    starts: &'a [i64],
+    prepared_ends: Vec<i64>,
+    budget: ByteBudget<'a>,
+    /// When the load ended; nothing scheduled later was sent.
+    ended_ns: u64,
+    read_end: ReadEnd,
+}
+
+impl<'a> LoadPhases<'a> {
+    /// Takes over after [`EventLoop::prepare`].
+    pub(super) fn new(event_loop: EventLoop<'a>, plan: &'a Plan, starts: &'a [i64]) -> LoadPhases<'a> {
+        let budget = ByteBudget::new(plan, &event_loop.signals.bytes_sent, event_loop.tally.bytes_sent);
+        let prepared_ends = event_loop.tally.ends.clone();
+        LoadPhases {
+            event_loop,
+            plan,
+            starts,
+            prepared_ends,
+            budget,
+            ended_ns: u64::MAX,
+            read_end: ReadEnd::Interrupted,
+        }
+    }
+
+    pub(super) fn run(&mut self) -> Result<(), LoadError> {
+        if !self.plan.mode.produces() {
+            // They only wrote the preload, and a broker closes idle connections.
+            self.event_loop.producers.clear();
+        }
+        if self.plan.mode.fetches() {
+            let role = if self.plan.mode.produces() { Role::Tail } else { Role::Again };
+            self.add_consumers(role, self.plan.groups, self.plan.consumers)?;
+        }
+        let began_ns = self.agree_on_start()?;
+        let start_ns = match self.plan.warm_rule {
+            Some(rule) => self.warm_up(rule, began_ns)?,
+            None => {
+                let start_ns = began_ns + self.plan.warm_up.as_nanos() as u64;
+                self.begin(began_ns, start_ns, self.plan.warm_up)?;
+                start_ns
+            }
+        };
+        self.ended_ns = self.measure(start_ns)?;
+        self.drain_producers()?;
+        if self.plan.mode.produces() { self.verify() } else { Ok(()) }
+    }
+
+    /// Starts this slice's share of `groups` groups with `of` consumers each.
+    fn add_consumers(&mut self, role: Role, groups: usize, of: usize) -> Result<(), LoadError> {
+        let (plan, EventLoop { run, tally, consumers, slice, .. }) = (self.plan, &mut self.event_loop);
+        // The first records are few, so they are read and checked. A preload is read only if it is meant as a backlog.
+        let has_preload = plan.preload_bytes > 0 || tally.max_records_per_s.is_some();
+        let skips_prepared = role == Role::Tail && has_preload && plan.start_at == StartAt::End;
+        if skips_prepared {
+            tally.records_skipped = tally.records_acked;
+        }
+        let from = if skips_prepared { &self.prepared_ends } else { self.starts };
+        let until = matches!(role, Role::Again | Role::CatchUp).then_some(&self.prepared_ends[..]);
+        let one_way = if role == Role::ReadBack { Duration::ZERO } else { plan.rtt / 2 };
+        // Numbering consumers after producers spreads few clients over all slices.
+        let first = if role == Role::Again { 0 } else { plan.producers };
+        for consumer in (0..groups * of).filter(|consumer| slice.owns(first + consumer)) {
+            let (group, index) = (consumer / of, consumer % of);
+            let assignment =
+                ConsumerAssignment { role, group, index, of, from, skips_prepared, until, one_way };
+            consumers.push(Consumer::new(assignment, run, tally)?);
+        }
+        self.event_loop.reconnect()
+    }
+
+    /// Waits until the consumers of all slices have their partitions, and returns the common start of the load.
+    fn agree_on_start(&mut self) -> Result<u64, LoadError> {
+        let is_ready =
+            |this: &EventLoop<'_>| this.consumers.iter().all(|consumer| consumer.is_ready(&this.run));
+        let mut first_ns = None;
+        let sum = loop {
+            let consumers_pending = !self.event_loop.until_quiet(ROUND, is_ready)?;
+            let sum =
+                self.event_loop.barrier(BarrierState { consumers_pending, ..BarrierState::default() })?;
+            if sum.incomplete && !sum.stopped {
+                return Err(LoadError::workers_missing(&sum.absent_workers));
+            }
+            if sum.stopped
+                || !sum.consumers_pending
+                || sum.time_ns > *first_ns.get_or_insert(sum.time_ns) + JOIN_MAX_NS
+            {
+                break sum;
+            }
+        };
+        let lead_ns = if self.plan.slice().count > 1 { WORKER_LEAD_NS } else { THREAD_LEAD_NS };
+        Ok(self.event_loop.run.local_ns((sum.time_ns + lead_ns).max(self.plan.earliest_start_ns())))
+    }
+
+    /// Waits for `began_ns` and enters the warm-up.
+    fn begin(&mut self, began_ns: u64, window_ns: u64, length: Duration) -> Result<(), LoadError> {
+        self.start_schedules(began_ns, window_ns);
+        self.event_loop.run_until(began_ns)?;
+        self.event_loop.enter(Phase::WarmUp, began_ns, length);
+        Ok(())
+    }
+
+    fn start_schedules(&mut self, start_ns: u64, window_ns: u64) {
+        let EventLoop { producers, run, .. } = &mut self.event_loop;
+        producers.iter_mut().for_each(|producer| producer.start(run, start_ns, window_ns));
+    }
+
+    fn update_budget(&mut self) {
+        self.event_loop.run.bytes_max = self.budget.update(self.event_loop.tally.bytes_sent);
+    }
+
+    /// Runs until the supervisor sees stable results or a limit is reached, and returns that time. Schedules restart
+    /// there, so that the window does not inherit a backlog.
+    fn warm_up(&mut self, rule: WarmRule, began_ns: u64) -> Result<u64, LoadError> {
+        self.begin(began_ns, u64::MAX, rule.max)?;
+        self.event_loop.send_until(u64::MAX);
+        let warm_end = &self.event_loop.signals.warm_end;
+        let mut now = now_ns();
+        let start_ns = loop {
+            self.update_budget();
+            let reason = match warm_end.get() {
+                Some((_, at_ns)) => break *at_ns,
+                None if self.event_loop.stopped() => WarmEnd::Stopped,
+                None if Duration::from_nanos(now.saturating_sub(began_ns)) >= rule.max => WarmEnd::Time,
+                None if self.budget.has_spent(warm::BYTES_SHARE) => WarmEnd::Bytes,
+                None => {
+                    now = self.event_loop.turn(u64::MAX)?;
+                    continue;
+                }
+            };
+            warm_end.get_or_init(|| (reason, now));
+        };
+        // The old schedule has already covered the time that this thread took to notice.
+        self.start_schedules(start_ns.max(now), start_ns);
+        Ok(start_ns)
+    }
+
+    /// Runs until the end of the window that opens at `start_ns`, and returns when the load ended.
+    fn measure(&mut self, start_ns: u64) -> Result<u64, LoadError> {
+        let plan = self.plan;
+        let end_ns = start_ns + plan.duration.as_nanos() as u64;
+        let mut catch_up_ns = (plan.catch_up > 0).then(|| start_ns + plan.catch_up_after.as_nanos() as u64);
+        self.event_loop.tally.open_window(start_ns..end_ns);
+        self.event_loop.send_until(end_ns);
+        self.update_budget();
+        loop {
+            let warming = self.event_loop.phase() == Phase::WarmUp;
+            let now = self.event_loop.turn(if warming { start_ns } else { end_ns })?;
+            self.update_budget();
+            if warming && now >= start_ns {
+                self.event_loop.enter(Phase::Measure, start_ns, plan.duration);
+            }
+            if catch_up_ns.take_if(|at_ns| now >= *at_ns).is_some() {
+                self.add_consumers(Role::CatchUp, 1, plan.catch_up)?;
+            }
+            // Waiting for the end with nothing left to send would be measured as low throughput.
+            if now >= end_ns || self.event_loop.stopped() || self.is_budget_spent() {
+                return Ok(now.min(end_ns));
+            }
+        }
+    }
+
+    fn is_budget_spent(&self) -> bool {
+        self.budget.has_spent(1.0) || self.event_loop.signals.worker_budget_spent.load(Ordering::Relaxed)
+    }
+
+    fn drain_producers(&mut self) -> Result<(), LoadError> {
+        let (event_loop, end_ns) = (&mut self.event_loop, self.ended_ns);
+        event_loop.enter(Phase::Drain, now_ns(), Duration::ZERO);
+        event_loop.tally.recorder.end_at(end_ns);
+        event_loop.send_until(end_ns);
+        if !self.plan.mode.produces() || self.plan.catch_up > 0 {
+            event_loop.consumers.iter_mut().for_each(Consumer::drain);
+        }
+        event_loop.until_quiet(self.plan.answers_max, |this| this.is_drained(end_ns))?;
+        // A producer that lags gives up the rest of its schedule and commits what it has sent.
+        event_loop.send_until(0);
+        if !event_loop.until_quiet(self.plan.answers_max, |this| {
+            !this.producers.iter().any(Producer::is_in_transaction)
+        })? {
+            return Err(LoadError::Uncommitted);
+        }
+        self.abandon_producers();
+        self.update_budget();
+        Ok(())
+    }
+
+    fn abandon_producers(&mut self) {
+        let (now, EventLoop { producers, run, tally, .. }) = (now_ns(), &mut self.event_loop);
+        for producer in producers.drain(..) {
+            producer.abandon(run, tally, now, self.ended_ns.min(now));
+        }
+        self.event_loop.wake_all();
+    }
+
+    /// Waits for the producers of all slices, then reads up to their last records.
+    fn verify(&mut self) -> Result<(), LoadError> {
+        let produced = self.event_loop.barrier(BarrierState {
+            ends: self.event_loop.tally.ends.clone(),
+            records_sent: self.event_loop.tally.records_sent,
+            leader_changed: self.event_loop.run.leaders.changed() > 0,
+            budget_spent: self.is_budget_spent(),
+            ..BarrierState::default()
+        })?;
+        self.event_loop.consumers.iter_mut().for_each(Consumer::drain);
+        let mut groups = if self.plan.mode == Mode::Produce { 0 } else { self.plan.groups };
+        // Records that were read before a leader change may have been truncated since.
+        if (groups == 0 || produced.leader_changed) && self.plan.read_back && !produced.stopped {
+            self.event_loop.enter(Phase::ReadBack, now_ns(), Duration::ZERO);
+            let consumers = READ_BACK_CONSUMERS * self.plan.slice().count;
+            let consumers =
+                if self.plan.worker.is_some() { consumers } else { consumers.max(self.plan.threads) };
+            self.add_consumers(Role::ReadBack, 1, consumers.min(self.plan.total_partitions()))?;
+            groups += 1;
+        }
+        // With acks=0 the end offsets are unknown.
+        let expected = if self.plan.acks == Acks::None { produced.records_sent * groups as u64 } else { 0 };
+        self.read_end = self.await_consumers(expected)?;
+        Ok(())
+    }
+
+    /// Waits until all consumers are at the end offsets and have read `expected` records, or none makes progress.
+    fn await_consumers(&mut self, expected: u64) -> Result<ReadEnd, LoadError> {
+        let is_caught_up =
+            |this: &EventLoop<'_>| this.consumers.iter().all(|c| c.is_caught_up(&this.tally.ends));
+        let (mut read, mut read_ns) = (None, 0);
+        loop {
+            let consumers_pending = !self.event_loop.until_quiet(ROUND, is_caught_up)?;
+            let records_read = self.event_loop.tally.checker.records_read();
+            let sum = self.event_loop.barrier(BarrierState {
+                consumers_pending,
+                records_read,
+                ..BarrierState::default()
+            })?;
+            if read.replace(sum.records_read) != Some(sum.records_read) {
+                read_ns = sum.time_ns;
+            }
+            let end = if !sum.consumers_pending && sum.records_read >= expected {
+                ReadEnd::CaughtUp
+            } else if sum.stopped {
+                ReadEnd::Interrupted
+            } else if Duration::from_nanos(sum.time_ns.saturating_sub(read_ns)) > QUIET_MAX {
+                ReadEnd::Stalled
+            } else {
+                self.event_loop.run_until(now_ns() + CHECK_NS)?;
+                continue;
+            };
+            // An absent slice may have written beyond the end offsets known here.
+            return Ok(if sum.incomplete { ReadEnd::Interrupted } else { end });
+        }
+    }
+
+    /// Hands over the last interval and closes all clients.
+    pub(super) fn finish(mut self) -> SliceResult {
+        self.abandon_producers();
+        let now = now_ns();
+        self.event_loop.tally.recorder.close_window(now);
+        self.event_loop.report(now);
+        let interrupted = self.event_loop.stop.load(Ordering::Relaxed);
+        leave_groups(&mut self.event_loop.consumers, &self.event_loop.run);
+        let EventLoop { run, tally, meter, .. } = &self.event_loop;
+        SliceResult {
+            totals: tally.totals(run, meter.usage()),
+            evidence: Some(tally.checker.evidence(&tally.ledgers, self.read_end)),
+            interrupted,
+            budget_spent: self.is_budget_spent(),
+            ..SliceResult::new(self.plan)
+        }
+    }
+}

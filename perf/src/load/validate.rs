@@ -1,0 +1,210 @@
+//! Rejects plans that cannot be carried out, before anything starts.
+
+use std::time::Duration;
+
+use super::plan::{
+    Acks, CLIENTS_MAX, DEPTH_MAX, IDEMPOTENT_DEPTH_MAX, KeySpread, Mode, PARTITIONS_MAX, PRODUCERS_MAX, Pace,
+    Plan, RTT_MAX, STREAMS_MAX, Stage, THREADS_MAX, TRANSACTION_TIME_MAX, TransactionSize, WORKERS_MAX,
+};
+use super::stamp::STAMP_BYTES;
+
+/// A plan that cannot be carried out.
+#[derive(Debug, thiserror::Error, PartialEq)]
+#[expect(missing_docs, reason = "the messages say it")]
+pub enum PlanError {
+    #[error(
+        "record size {got} is below {STAMP_BYTES} bytes, the minimum for the data check; use \
+         --record-size {STAMP_BYTES} or more"
+    )]
+    RecordTooSmall { got: usize },
+    #[error("invalid record size range {min}..{max}; write the smaller size first")]
+    SizesBackwards { min: usize, max: usize },
+    #[error("{name} must be between {min} and {max}, not {got}")]
+    OutOfRange { name: &'static str, got: usize, min: usize, max: usize },
+    #[error("the rate must be a positive number of records per second, not {0}")]
+    Rate(f64),
+    #[error("--warmup-window must be at least 1 ms and --warmup-tolerance between 0 and 1")]
+    WarmRule,
+    #[error("the fraction of the maximum rate must be above 0 % and at most 100 %, not {} %", .0 * 100.0)]
+    Share(f64),
+    #[error("in a rate plan, every duration and the first rate (also used for the warm-up) must be above 0")]
+    Stages,
+    #[error("--rate-plan, --batch-records and --key-spread require an open loop; give a rate with --rate")]
+    NeedsRate,
+    #[error("--catch-up reads preloaded records while producers run; use --mode both and --preload")]
+    CatchUp,
+    #[error(
+        "writing records before the run requires acknowledgements to learn their offsets; use --acks 1 or all"
+    )]
+    PreparedWithoutAcks,
+    #[error("preloaded records are not consumed in --mode produce; use --mode both")]
+    PreloadUnread,
+    #[error("--rtt must be at most {} s", RTT_MAX.as_secs())]
+    Rtt,
+    #[error("--duration must be at least 1 ms")]
+    NoWindow,
+    #[error("idempotent producers need acks=all; drop --idempotence or use --acks all")]
+    IdempotenceNeedsAll,
+    #[error("idempotent producers may have at most 5 requests in flight; use --depth 5 or less")]
+    IdempotenceDepth,
+    #[error(
+        "transactions need idempotent producers: --acks all, --depth 5 or less, and no --idempotence false"
+    )]
+    TransactionNeedsIdempotence,
+    #[error("--transactional must be at least one record or 1 ms, and at most {} s", TRANSACTION_TIME_MAX.as_secs())]
+    TransactionSize,
+    #[error("a closed loop needs acknowledgements; use --acks 1 or all, or give a rate with --rate")]
+    ClosedWithoutAcks,
+    #[error("every weighted record size needs a weight above 0 and must lie within the record size range")]
+    SizeWeights,
+    #[error("{what} is not supported with several workers; {advice}")]
+    AcrossWorkers { what: &'static str, advice: &'static str },
+    #[error("consumer groups that commit offsets require --mode both")]
+    MembershipMode,
+}
+
+fn range(name: &'static str, got: usize, min: usize, max: usize) -> Result<(), PlanError> {
+    if (min..=max).contains(&got) { Ok(()) } else { Err(PlanError::OutOfRange { name, got, min, max }) }
+}
+
+impl Plan {
+    /// Checks that the plan makes sense by itself.
+    pub fn check(&self) -> Result<(), PlanError> {
+        self.check_sizes()?;
+        self.check_counts()?;
+        self.check_worker()?;
+        self.check_consumers()?;
+        self.check_pace()?;
+        self.check_transaction()?;
+        let prepared = self.preload_bytes > 0 || matches!(self.pace, Pace::OfMax { .. });
+        if prepared && self.acks == Acks::None {
+            return Err(PlanError::PreparedWithoutAcks);
+        }
+        if self.mode == Mode::Produce && self.preload_bytes > 0 {
+            return Err(PlanError::PreloadUnread);
+        }
+        if self.rtt > RTT_MAX {
+            return Err(PlanError::Rtt);
+        }
+        if self.duration < Duration::from_millis(1) {
+            return Err(PlanError::NoWindow);
+        }
+        if let Some(rule) = self.warm_rule
+            && (rule.window < Duration::from_millis(1) || !(0.0..=1.0).contains(&rule.tolerance))
+        {
+            return Err(PlanError::WarmRule);
+        }
+        if self.idempotence && self.acks != Acks::All {
+            return Err(PlanError::IdempotenceNeedsAll);
+        }
+        if self.idempotence && self.depth > IDEMPOTENT_DEPTH_MAX {
+            return Err(PlanError::IdempotenceDepth);
+        }
+        if self.pace == Pace::Closed && self.acks == Acks::None && self.mode.produces() {
+            return Err(PlanError::ClosedWithoutAcks);
+        }
+        Ok(())
+    }
+
+    fn check_sizes(&self) -> Result<(), PlanError> {
+        for sizes in self.size_weights.iter().map(|class| class.sizes).chain([self.sizes]) {
+            if sizes.min > sizes.max {
+                return Err(PlanError::SizesBackwards { min: sizes.min, max: sizes.max });
+            }
+            if sizes.min < STAMP_BYTES {
+                return Err(PlanError::RecordTooSmall { got: sizes.min });
+            }
+        }
+        for class in &self.size_weights {
+            let within = class.sizes.min >= self.sizes.min && class.sizes.max <= self.sizes.max;
+            if !(within && class.weight.is_finite() && class.weight > 0.0) {
+                return Err(PlanError::SizeWeights);
+            }
+        }
+        range("--record-size", self.sizes.max, STAMP_BYTES, 64 << 20)?;
+        range("--batch-size", self.batch_bytes, 1, 256 << 20)?;
+        range("--request-size", self.request_bytes.unwrap_or(1), 1, 256 << 20)
+    }
+
+    fn check_counts(&self) -> Result<(), PlanError> {
+        range("--threads", self.threads, 1, THREADS_MAX)?;
+        range("--topics", self.topics, 1, PARTITIONS_MAX)?;
+        range("--partitions", self.partitions, 1, PARTITIONS_MAX)?;
+        range("--topics times --partitions", self.total_partitions(), 1, PARTITIONS_MAX)?;
+        range("--producers", self.producers, 1, PRODUCERS_MAX)?;
+        range("--consumers", self.consumers, usize::from(self.mode != Mode::Produce), CLIENTS_MAX)?;
+        range("--depth", self.depth, 1, DEPTH_MAX)?;
+        let streams = self.partitions * self.producers.max(self.topics);
+        range("--partitions times --producers", streams, 1, STREAMS_MAX)?;
+        range("--groups", self.groups, 1, CLIENTS_MAX)?;
+        range("--groups times --consumers", self.groups * self.consumers, 0, CLIENTS_MAX)?;
+        range("--catch-up", self.catch_up, 0, CLIENTS_MAX)?;
+        range("--partitions times --producers times --groups", streams * self.groups, 1, STREAMS_MAX)?;
+        range("--batch-records", self.batch_records as usize, 1, 1 << 20)?;
+        range("--keys", self.keys as usize, 0, self.key_spread.keys_max())
+    }
+
+    /// Workers exchange offsets and totals, but neither per-stream sequences nor live figures.
+    fn check_worker(&self) -> Result<(), PlanError> {
+        let slice = self.slice();
+        range("the number of workers", slice.count, 1, WORKERS_MAX)?;
+        range("the worker index", slice.index, 0, slice.count - 1)?;
+        let (what, advice) = if slice.count == 1 {
+            return Ok(());
+        } else if self.preload_bytes > 0 || !self.mode.produces() {
+            ("reading preloaded records", "run on one host with --threads")
+        } else if matches!(self.pace, Pace::OfMax { .. }) {
+            ("a rate in percent of the maximum", "give --rate in records per second")
+        } else if self.warm_rule.is_some() {
+            ("a warm-up that lasts until results are stable", "give a fixed --warmup")
+        } else {
+            return Ok(());
+        };
+        Err(PlanError::AcrossWorkers { what, advice })
+    }
+
+    fn check_consumers(&self) -> Result<(), PlanError> {
+        if self.membership.is_some() && self.mode != Mode::Both {
+            return Err(PlanError::MembershipMode);
+        }
+        if self.catch_up > 0 && (self.mode != Mode::Both || self.preload_bytes == 0) {
+            return Err(PlanError::CatchUp);
+        }
+        Ok(())
+    }
+
+    fn check_transaction(&self) -> Result<(), PlanError> {
+        let lengths = Duration::from_millis(1)..=TRANSACTION_TIME_MAX;
+        match self.transaction {
+            Some(TransactionSize::Records(0)) => Err(PlanError::TransactionSize),
+            Some(TransactionSize::Time(length)) if !lengths.contains(&length) => {
+                Err(PlanError::TransactionSize)
+            }
+            Some(_) if !self.idempotence => Err(PlanError::TransactionNeedsIdempotence),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_pace(&self) -> Result<(), PlanError> {
+        match self.pace {
+            Pace::Open { records_per_s, .. } if !(records_per_s.is_finite() && records_per_s > 0.0) => {
+                return Err(PlanError::Rate(records_per_s));
+            }
+            Pace::OfMax { share, .. } if !(share > 0.0 && share <= 1.0) => {
+                return Err(PlanError::Share(share));
+            }
+            _ => {}
+        }
+        let shaped =
+            !self.stages.is_empty() || self.batch_records > 1 || self.key_spread != KeySpread::Uniform;
+        if shaped && !self.pace.is_open() {
+            return Err(PlanError::NeedsRate);
+        }
+        let sound = |s: &Stage| s.records_per_s.is_finite() && s.records_per_s >= 0.0 && !s.length.is_zero();
+        let leads = self.stages.first().is_none_or(|s| s.records_per_s > 0.0);
+        if !leads || !self.stages.iter().all(sound) {
+            return Err(PlanError::Stages);
+        }
+        Ok(())
+    }
+}
