@@ -216,7 +216,7 @@ fn retention_that_crosses_the_run_loses_nothing_and_says_what_expired() {
         "--mode",
         "produce",
         "--mb-rate",
-        "40",
+        "10",
         "--partitions",
         "2",
         "--producers",
@@ -228,15 +228,15 @@ fn retention_that_crosses_the_run_loses_nothing_and_says_what_expired() {
         "--batch-records",
         "15",
         "--topic-config",
-        "segment.bytes=4194304",
+        "segment.bytes=1048576",
         "--topic-config",
-        "retention.bytes=8388608",
+        "retention.bytes=2097152",
         "--topic-config",
         "file.delete.delay.ms=500",
         "--set",
         "log.retention.check.interval.ms=200",
         "--bytes",
-        "160MB",
+        "40MB",
     ];
     let (_, report) = bench_with(dir.path(), &args);
     let check = &report["check"];
