@@ -1,7 +1,8 @@
 //! The bytes of one connection, in plain text or by TLS. It blocks if its socket does.
 
-use std::io::{self, BufRead, BufReader, IoSlice, Read, Write};
+use std::io::{self, IoSlice, Read, Write};
 use std::net::TcpStream;
+use std::ops::Range;
 use std::sync::Arc;
 
 use auth::rustls::pki_types::ServerName;
@@ -11,6 +12,9 @@ use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 /// Encrypted bytes in one system call, either way. By itself rustls reads 4 KiB at a time; much more than this would
 /// leave the core's cache between the cipher and the kernel.
 const CALL_BYTES: usize = 128 << 10;
+
+/// The initial buffer for encrypted bytes, which keeps idle connections small. It doubles whenever a read fills it.
+const RECEIVE_BYTES_MIN: usize = 256;
 
 /// A connection. What is written has reached the kernel only once [`Write::flush`] succeeds.
 #[derive(Debug)]
@@ -22,7 +26,10 @@ pub(super) enum Stream {
 #[derive(Debug)]
 pub(super) struct Tls {
     session: ClientConnection,
-    tcp: BufReader<TcpStream>,
+    tcp: TcpStream,
+    received: Vec<u8>,
+    /// The part of `received` that the session has not consumed.
+    unread: Range<usize>,
 }
 
 impl Stream {
@@ -35,18 +42,26 @@ impl Stream {
         while session.is_handshaking() {
             session.complete_io(&mut NoSignal(&tcp))?;
         }
-        Ok(Stream::Tls(Box::new(Tls { session, tcp: BufReader::with_capacity(CALL_BYTES, tcp) })))
+        Ok(Stream::Tls(Box::new(Tls { session, tcp, received: vec![0; RECEIVE_BYTES_MIN], unread: 0..0 })))
     }
 
     pub(super) fn tcp(&self) -> &TcpStream {
         match self {
             Stream::Plain(tcp) => tcp,
-            Stream::Tls(tls) => tls.tcp.get_ref(),
+            Stream::Tls(tls) => &tls.tcp,
         }
     }
 }
 
 impl Tls {
+    fn receive(&mut self) -> io::Result<usize> {
+        if self.unread.end == self.received.len() {
+            self.received.resize((2 * self.unread.end).min(CALL_BYTES), 0);
+        }
+        self.unread = 0..self.tcp.read(&mut self.received)?;
+        Ok(self.unread.len())
+    }
+
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let mut taken = 0;
         loop {
@@ -56,20 +71,20 @@ impl Tls {
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
                 Err(e) => return Err(e),
             }
-            // The kernel is asked only with empty hands: it might block. Frames tell their length, so an end without
-            // close_notify hides nothing.
-            let has_enough = taken == into.len() || (taken > 0 && self.tcp.buffer().is_empty());
-            if has_enough || self.tcp.fill_buf()?.is_empty() {
+            // The socket may block, so it is read only if there is nothing to return. Frames carry their length, so a
+            // missing close_notify cannot hide truncation.
+            let has_enough = taken == into.len() || (taken > 0 && self.unread.is_empty());
+            if has_enough || (self.unread.is_empty() && self.receive()? == 0) {
                 return Ok(taken);
             }
-            self.session.read_tls(&mut self.tcp)?;
+            self.unread.start += self.session.read_tls(&mut &self.received[self.unread.clone()])?;
             self.session.process_new_packets().map_err(io::Error::other)?;
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
         while self.session.wants_write() {
-            match self.session.write_tls(&mut NoSignal(self.tcp.get_ref())) {
+            match self.session.write_tls(&mut NoSignal(&self.tcp)) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Err(e) if e.kind() != io::ErrorKind::Interrupted => return Err(e),
                 _ => {}
@@ -83,7 +98,7 @@ impl Drop for Tls {
     fn drop(&mut self) {
         // Brokers log an end without it as a fault. It is not worth waiting for.
         self.session.send_close_notify();
-        let _ = self.tcp.get_ref().set_nonblocking(true).and_then(|()| self.flush());
+        let _ = self.tcp.set_nonblocking(true).and_then(|()| self.flush());
     }
 }
 
