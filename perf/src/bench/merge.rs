@@ -52,7 +52,8 @@ pub fn run(args: &MergeArgs) -> anyhow::Result<u8> {
 fn merge(files: Vec<WorkerFile>) -> anyhow::Result<(Run, Outcome)> {
     // A worker that finished has observed the cluster for the whole run.
     let best = files.iter().min_by_key(|file| (!file.result.finished, file.report.remote.is_none()));
-    let best = best.context("there are no worker results")?;
+    let best =
+        best.context("found no worker.json; pass the --out directories of `ringlog bench --worker`")?;
     let settled = settle(&best.load.options()?, &LoadOptions::default(), String::new());
     let base = RunReport { run_id: best.run_id.clone(), ..best.report.clone() };
     let (summaries, slices): (Vec<_>, Vec<_>) =

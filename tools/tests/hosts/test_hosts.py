@@ -109,7 +109,7 @@ class Hosts(unittest.TestCase):
         (self.dir / SHELL_TEXT).write_text("payload")
         groups = ("--groups=2", "--group-protocol=classic", "--commit-interval=200ms")
         text = ("--payload-file", SHELL_TEXT, "--remote-binary", f"~/{SHELL_TEXT}", "-X", f"client.id={SHELL_TEXT}")
-        output = self.finish(self.bench("--topics=20", *groups, *text), *COMPLETED)
+        output = self.finish(self.bench("--topics=20", "--duration=4s", *groups, *text), *COMPLETED)
         self.assert_complete(groups=2)
         report = self.report()
         self.assertEqual([worker["host"] for worker in report["generator"]["workers"]], list(HOSTS))
@@ -123,8 +123,9 @@ class Hosts(unittest.TestCase):
         self.assertNotIn(self.topic, ringlog("topic", "list"))
 
     def test_deleted_records_are_lost(self):
-        bench = self.running_bench("--mode=produce", "--duration=5s")
-        ringlog("topic", "alter", self.topic, "--delete-records-before=0:7", "--delete-records-before=1:5", "--yes")
+        bench = self.bench("--mode=produce", "--duration=5s")
+        delete = [BINARY, "topic", "alter", self.topic, "--delete-records-before=0:12", "--yes", "-b", BOOTSTRAP]
+        wait_for(lambda: subprocess.run(delete, capture_output=True, check=False).returncode == 0, "records to delete")
         self.finish(bench, 5)
         self.assertEqual(self.report()["check"]["lost"], 12)
 
@@ -192,7 +193,8 @@ class Hosts(unittest.TestCase):
         self.finish(merge(run_id), *COMPLETED)
         self.assert_complete(groups=1)
         self.assertIsNone(self.report()["generator"]["clock_error_us"])
-        self.finish(merge(f"{run_id}/worker-2", f"{run_id}/worker-1"), 4)
+        (self.dir / run_id / "worker-0/worker.json").unlink()
+        self.finish(merge(*(self.dir / run_id).iterdir()), 4)
         self.assert_partial([True, False, False])
         self.assertIn("worker 1 appears twice", self.finish(merge(run_id, f"{run_id}/worker-1"), 2))
         result = self.dir / run_id / "worker-1/worker.json"

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::load_spec::LoadSpec;
@@ -118,7 +118,7 @@ pub(in crate::bench) fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<Worker
     Ok(files.into_iter().map(|(_, file)| file).collect())
 }
 
-/// The file itself, or the results in a directory and its direct subdirectories.
+/// The file itself, or the results in a directory and its direct subdirectories. A worker that died early leaves none.
 fn find(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if path.is_file() {
         return Ok(vec![path.to_owned()]);
@@ -128,12 +128,6 @@ fn find(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
         found.push(entry?.path().join(FILE_NAME));
     }
     found.retain(|file| file.is_file());
-    if found.is_empty() {
-        bail!(
-            "{} contains no {FILE_NAME}; pass the --out directories of `ringlog bench --worker`",
-            path.display()
-        );
-    }
     found.sort();
     Ok(found)
 }
