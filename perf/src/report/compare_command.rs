@@ -70,7 +70,7 @@ pub(super) struct TrendArgs {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     metric: Vec<String>,
     /// Smallest change that is marked
-    #[arg(long, value_name = "SHARE", default_value = "5%")]
+    #[arg(long, value_name = "SHARE", default_value = "10%")]
     threshold: Fraction,
     /// Put all runs of a workload in one series, even if machines, targets or loads differ
     #[arg(long)]

@@ -42,7 +42,7 @@ pub(super) fn page(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: 
         &title,
         &[
             overlay_chart::highlight_rules(sources.len()),
-            header(document),
+            header(document, a, b),
             curves.next().unwrap_or_default(),
             summary(document),
             curves.collect(),
@@ -67,14 +67,15 @@ fn badge(finding: Finding) -> (&'static str, &'static str) {
     }
 }
 
-fn header(document: &ComparisonDocument) -> String {
+fn header(document: &ComparisonDocument, a: &RunSet, b: &RunSet) -> String {
     let mut out = String::new();
     let (class, word) = badge(document.finding);
-    let side = |name: &str, class: &str, side: &SideDocument| {
+    let side = |name: &str, class: &str, side: &SideDocument, set: &RunSet| {
         format!(
-            "<p class=\"sub\"><span class=\"key {class}\"></span><strong>{name}</strong> {} · {} · {} run{}</p>\n",
+            "<p class=\"sub\"><span class=\"key {class}\"></span><strong>{name}</strong> {} · {} · {} · {} run{}</p>\n",
             escaped(&shortened(side.name(), LINE_SHOWN_MAX)),
             escaped(&shortened(&side.broker, LINE_SHOWN_MAX)),
+            escaped(&shortened(&set.runs[0].document.durability.label, LINE_SHOWN_MAX)),
             side.runs.len(),
             if side.runs.len() == 1 { "" } else { "s" }
         )
@@ -82,14 +83,13 @@ fn header(document: &ComparisonDocument) -> String {
     let order = if document.interleaved { "interleaved" } else { "not interleaved" };
     let _ = write!(
         out,
-        "<header>\n<div>\n<p class=\"over\">Ringlog compare</p>\n<h1>{}</h1>\n{}{}<p class=\"sub\">{} {} · {} · machine \
+        "<header>\n<div>\n<p class=\"over\">Ringlog compare</p>\n<h1>{}</h1>\n{}{}<p class=\"sub\">{} {} · machine \
          <code>{}</code></p>\n</div>\n<div>{}</div>\n</header>\n",
         escaped(&shortened(&document.workload, LINE_SHOWN_MAX)),
-        side("A", CLASSES[0], &document.a),
-        side("B", CLASSES[1], &document.b),
+        side("A", CLASSES[0], &document.a, a),
+        side("B", CLASSES[1], &document.b, b),
         figure("pairs", document.pairs, &document.pairs.to_string()),
         format_args!("pair{}, {order}", if document.pairs == 1 { "" } else { "s" }),
-        escaped(&shortened(&document.durability, LINE_SHOWN_MAX)),
         escaped(&document.hardware_id),
         facts::term("Finding", &format!("<span class=\"badge {class}\">{word}</span>")),
     );

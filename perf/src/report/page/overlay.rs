@@ -53,10 +53,10 @@ fn header(document: &OverlayDocument, title: &str) -> String {
     ];
     let badge = badges.iter().find(|(applies, ..)| *applies);
     format!(
-        "<header>\n<div>\n<p class=\"over\">Ringlog compare</p>\n<h1>{}</h1>\n<p class=\"sub\">{} measured by Ringlog{} · \
+        "<header>\n<div>\n<p class=\"over\">Ringlog compare</p>\n<h1>{}</h1>\n<p class=\"sub\">{}{} · \
          <a href=\"#sources\">what was compared</a></p>\n</div>\n<div>{}</div>\n</header>\n",
         escaped(title),
-        document.sources.len() - imported,
+        units::counted(document.sources.len() as u64, "result"),
         if imported == 0 { String::new() } else { format!(", {imported} imported") },
         badge
             .map(|(_, class, text)| format!("<a class=\"term badge {class}\" href=\"#sources\">{text}</a>"))
@@ -102,7 +102,7 @@ fn source_table(document: &OverlayDocument, here: &Path) -> String {
             (Some(1), _) => run_link(here, &facts.path, "1 run"),
             (Some(runs), _) => format!("{runs} runs"),
             (None, "omb") => "OMB result".to_string(),
-            (None, _) => "HdrHistogram log".to_string(),
+            (None, _) => ".hlog file".to_string(),
         };
         let _ = write!(
             rows,

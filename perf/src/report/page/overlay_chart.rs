@@ -16,9 +16,10 @@ const DASHES: usize = 4;
 const DETAILED_CURVES_MAX: usize = 5;
 /// A phone scales a chart to a third of its size, so it gets a taller one.
 const LAYOUTS: [(&str, f64); 2] = [("broad", 500.0), ("narrow", 960.0)];
-/// Characters of a name that fit next to the chart, and into a legend or table.
+/// Characters of a name that fit next to the chart, into a legend with two columns, and into a table.
 const END_LABEL_MAX: usize = 13;
-const NAME_MAX: usize = 60;
+const LEGEND_NAME_MAX: usize = 45;
+const NAME_MAX: usize = 120;
 
 /// Rules that highlight a source while the pointer is over it or its legend entry is selected.
 pub(super) fn highlight_rules(sources: usize) -> String {
@@ -55,6 +56,17 @@ pub(super) fn elided(name: &str, max: usize) -> String {
         .collect()
 }
 
+/// Shortens a name that exceeds `max` to the words that set it apart from the other long names.
+fn distinctive(name: &str, all: &[&str], max: usize) -> String {
+    const SEPARATORS: [char; 4] = ['/', '-', '_', ' '];
+    let long = |name: &str| name.chars().count() > max;
+    let shared = |word: &str| {
+        all.iter().filter(|other| long(other)).all(|other| other.split(SEPARATORS).any(|found| found == word))
+    };
+    let words: Vec<&str> = name.split(SEPARATORS).filter(|word| !shared(word)).collect();
+    if long(name) && !words.is_empty() { words.join(" ") } else { name.to_string() }
+}
+
 /// A section with one chart, followed by the HTML in `below`.
 pub(super) fn section(
     sources: &[Source],
@@ -76,7 +88,7 @@ pub(super) fn section(
             out,
             "<label class=\"{}\"><input type=\"checkbox\">{}{caveat}</label>",
             classes(index),
-            key(index, names[index])
+            key(index, &distinctive(names[index], &names, LEGEND_NAME_MAX))
         );
     }
     let merged =
@@ -117,14 +129,22 @@ fn chart(sources: &[Source], operation: Operation, curves: &[(usize, &Distributi
     };
     let mut drawn: Vec<_> = curves.iter().map(draw).collect();
     drawn.sort_by(|(_, _, a), (_, _, b)| a.1.total_cmp(&b.1));
-    let positions = frame::spread_labels(axes.band, drawn.iter().map(|(_, _, (_, y))| *y));
+    // The lowest label must clear the last number of the axis.
+    let margin = frame::Band { bottom: axes.band.bottom - 10.0, ..axes.band };
+    let positions = frame::spread_labels(margin, drawn.iter().map(|(_, _, (_, y))| *y));
     let labels_fit = positions.first().is_some_and(|y| *y >= axes.band.top / 2.0);
     let names = short_names(sources);
     for ((index, svg, end), y) in drawn.into_iter().zip(positions) {
-        let name = |max| format!("{} {}", source_id(index), escaped(&elided(names[index], max)));
-        let label = if labels_fit { end_label(&name(END_LABEL_MAX), end, y) } else { String::new() };
-        let _ =
-            write!(out, "<g class=\"{}\"><title>{}</title>{svg}{label}</g>", classes(index), name(NAME_MAX));
+        let id = source_id(index);
+        let name = distinctive(names[index], &names, END_LABEL_MAX);
+        let text = if name.chars().count() <= END_LABEL_MAX {
+            format!("{id} {}", escaped(&name))
+        } else {
+            id.clone()
+        };
+        let label = if labels_fit { end_label(&text, end, y) } else { String::new() };
+        let title = escaped(&elided(names[index], NAME_MAX));
+        let _ = write!(out, "<g class=\"{}\"><title>{id} {title}</title>{svg}{label}</g>", classes(index));
     }
     frame::close(&mut out);
     out
@@ -142,16 +162,29 @@ fn end_label(html: &str, end: (f64, f64), y: f64) -> String {
 
 /// The number of nines that a curve spans, and its lowest and highest latency.
 fn extent(distribution: &Distribution) -> (f64, f64, f64) {
+    /// Starting at the minimum would let a few samples stretch the logarithmic axis over empty decades.
+    const AXIS_START: f64 = 0.01;
     match distribution {
         Distribution::Samples(histogram) => {
-            // A few samples near zero would stretch the logarithmic axis over empty decades.
-            let low = value_ns(histogram, 0.01).max(histogram.min_nz()).min(histogram.max());
+            let low = value_ns(histogram, AXIS_START).max(histogram.min_nz()).min(histogram.max());
             ((histogram.len() as f64).log10(), low as f64, histogram.max() as f64)
         }
         Distribution::Quantiles { points, .. } => {
-            points.iter().fold((0.0, f64::MAX, 0.0), |(_, low, high), &(quantile, ns)| {
-                (curve::nines(quantile), ns.min(low), ns.max(high))
-            })
+            let (last, high) = points.last().copied().unwrap_or_default();
+            let low = points.iter().find(|(quantile, _)| *quantile >= AXIS_START).map_or(high, |(_, ns)| *ns);
+            (curve::nines(last), low, high)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_names_keep_the_words_that_differ() {
+        let names = ["kafka-100-partitions-1kb.json", "kafka-5000-partitions-1kb.json", "kafka-4"];
+        assert_eq!(names.map(|name| distinctive(name, &names, 13)), ["100", "5000", "kafka-4"]);
+        assert_eq!(distinctive(names[0], &names[..1], 13), names[0]);
     }
 }
