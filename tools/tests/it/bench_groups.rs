@@ -5,16 +5,18 @@ use std::process::{Child, Command, Stdio};
 
 use perf::load::check::DataCheckCounts;
 use perf::load::client::Client;
+use perf::load::group::leave;
 use perf::load::group::requests::MemberIdentity;
+use perf::load::plan::GroupProtocol;
 use perf::report::json::RunReport;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use wire::leave_group;
+use wire::ErrorCode;
 
 use crate::brokers::ringlog;
 use crate::harness::{Broker, directory, until};
 
-const PROTOCOLS: [&str; 2] = ["classic", "consumer"];
+const PROTOCOLS: [GroupProtocol; 2] = [GroupProtocol::Classic, GroupProtocol::Consumer];
 
 fn start_broker() -> (Broker, String) {
     let broker = Broker::start_on("0", &["group.initial.rebalance.delay.ms=0"]);
@@ -26,7 +28,7 @@ fn start_broker() -> (Broker, String) {
 struct Bench(Child);
 
 impl Bench {
-    fn start(address: &str, protocol: &str, out: &Path, arguments: &str) -> Bench {
+    fn start(address: &str, protocol: GroupProtocol, out: &Path, arguments: &str) -> Bench {
         let common =
             "--rate 200 --warmup 0s --threads 2 --producers 2 --consumers 2 --topics 2 --partitions 2";
         let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
@@ -59,12 +61,12 @@ fn committed(group: &Value) -> u64 {
     group["partitions"].as_array().unwrap().iter().filter_map(|row| row["committed_offset"].as_u64()).sum()
 }
 
-fn evict_members(address: &str, group: &Value) {
+fn evict_members(address: &str, protocol: GroupProtocol, group: &Value) {
     let mut client = Client::connect(address, &Default::default()).unwrap();
     for member in group["members"].as_array().unwrap() {
         let mut identity = MemberIdentity::new(group["group"].as_str().unwrap().to_owned());
         identity.member_id = member["id"].as_str().unwrap().to_owned();
-        client.call::<_, leave_group::Response<'_>>(&identity.leave()).unwrap();
+        assert_eq!(leave(&mut client, &identity, protocol).unwrap(), ErrorCode::None);
     }
 }
 
@@ -73,7 +75,7 @@ fn each_group_reads_every_record_and_is_deleted() {
     let dir = directory();
     let (_broker, address) = start_broker();
     for protocol in PROTOCOLS {
-        let out = dir.path().join(protocol);
+        let out = dir.path().join(protocol.to_string());
         let check = Bench::start(&address, protocol, &out, "--groups 2 --duration 500ms").report(&out).check;
         let expected = DataCheckCounts { read: 2 * check.sent, ..DataCheckCounts::default() };
         assert_eq!(DataCheckCounts { redelivered: 0, ..check.found }, expected, "{protocol}");
@@ -86,13 +88,13 @@ fn evicted_members_rejoin_and_their_redeliveries_are_not_duplicates() {
     let dir = directory();
     let (_broker, address) = start_broker();
     for protocol in PROTOCOLS {
-        let out = dir.path().join(protocol);
+        let out = dir.path().join(protocol.to_string());
         let bench =
             Bench::start(&address, protocol, &out, "--topic load --duration 10m --commit-interval 0s");
         until("the group exists", || !groups(&address, "list").is_empty());
         let group = || groups(&address, "describe load*").remove(0);
         until("the group commits", || committed(&group()) > 50);
-        evict_members(&address, &group());
+        evict_members(&address, protocol, &group());
         let before = committed(&group());
         until("the group commits again", || committed(&group()) > before + 100);
         kill_process(Pid::from_child(&bench.0), Signal::INT).unwrap();
@@ -101,7 +103,9 @@ fn evicted_members_rejoin_and_their_redeliveries_are_not_duplicates() {
         let (found, measured) = (report.check.found, report.consumer_groups.expect("group figures"));
         assert!(found.clean() && found.redelivered > 0, "{protocol}: {found:?}");
         assert!(
-            measured.rebalance_pause_us.is_some() && measured.commits > 0 && measured.lag_records.is_some(),
+            measured.rebalance_pause_us.is_some()
+                && measured.commits > 0
+                && measured.lag_records.is_some_and(|lag| lag.max > 0.0),
             "{measured:?}"
         );
         assert!(groups(&address, "list").is_empty(), "{protocol}");

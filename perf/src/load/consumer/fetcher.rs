@@ -231,7 +231,7 @@ impl Fetcher {
                         records.read(data.records.as_bytes().unwrap_or_default(), position, tally);
                         effects.advanced |= position.offset != before;
                         if samples_lag {
-                            tally.group_stats.record_lag(data.high_watermark, position.offset);
+                            tally.group_stats.record_lag(data.high_watermark, before);
                         }
                     }
                     ErrorCode::OffsetOutOfRange => self.out_of_range.push(handle),

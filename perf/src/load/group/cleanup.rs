@@ -47,7 +47,8 @@ pub(in crate::load) fn leave_and_delete(
     Ok(())
 }
 
-fn leave(
+/// Removes a member from its group. `client` must be connected to the coordinator.
+pub fn leave(
     client: &mut Client,
     member: &MemberIdentity,
     protocol: GroupProtocol,

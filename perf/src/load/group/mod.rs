@@ -21,4 +21,5 @@ pub mod range_assignor;
 pub mod requests;
 mod stats;
 
+pub use cleanup::leave;
 pub use stats::GroupStats;

@@ -17,7 +17,8 @@ pub struct GroupStats {
     /// From the revocation of partitions until their next owner can fetch; one sample per member and rebalance.
     #[serde(with = "histogram_serde")]
     pub rebalance_pause: Histogram<u64>,
-    /// Records between the position and the high watermark, per partition and fetch, like Java's `records-lag`.
+    /// Records between the fetch offset and the high watermark, per partition and fetch. Unlike Java's `records-lag`, this
+    /// includes the fetched records, so that a backlog shows even if one response clears it.
     #[serde(with = "histogram_serde")]
     pub lag: Histogram<u64>,
     /// OffsetCommit responses with an error.
