@@ -44,9 +44,11 @@ impl ConsumerGroups {
 
     /// The protocol and the counts in one line.
     pub(super) fn sentence(&self) -> String {
+        // At the default commit interval, a short run has too few commits for percentiles.
+        let mean = self.commit_us.map(|us| format!(" (mean {})", units::latency((us.mean * 1e3) as u64)));
         let mut parts = vec![
             format!("{} protocol", self.protocol),
-            units::counted(self.commits, "offset commit"),
+            units::counted(self.commits, "offset commit") + &mean.unwrap_or_default(),
             units::counted(self.commit_errors, "commit error"),
             units::counted(self.rebalance_pauses, "rebalance pause"),
         ];

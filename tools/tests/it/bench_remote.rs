@@ -7,7 +7,7 @@ use crate::brokers::{Broker, ports};
 use crate::place::directory;
 
 fn report(port: u16, flags: &str) -> Value {
-    let dir = directory();
+    let dir = crate::harness::directory();
     std::fs::create_dir(dir.path().join("data")).unwrap();
     let line = format!("-b 127.0.0.1:{port} --rate 200 --warmup 0 --duration 500ms --partitions 2 {flags}");
     let (_, report) = bench_with(dir.path(), &line.split_whitespace().collect::<Vec<_>>());
