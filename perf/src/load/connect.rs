@@ -1,5 +1,6 @@
 //! Sets up thousands of producers and connections without waiting for each round trip in turn.
 
+use std::io;
 use std::ops::Range;
 
 use super::LoadError;
@@ -11,6 +12,7 @@ use super::producer::Producer;
 use super::run::RunContext;
 use super::setup::producer_identity;
 use super::socket::Socket;
+use super::stream::is_hang_up;
 use super::transaction::Transactor;
 
 /// Concurrent connection attempts. Kafka's listen backlog is 50, and overflowing it costs a second per connection.
@@ -62,10 +64,31 @@ pub(super) fn sockets(
         return (0..count).map(|_| Socket::connect(address, access, frame_bytes_max)).collect();
     }
     // Waiting for the ApiVersions response keeps the broker's listen backlog from overflowing.
-    let open = |_| Client::connect(address, access).map(Client::into_parts);
+    let open = |_| {
+        Client::connect(address, access).map(Client::into_parts).map_err(|error| explain_limit(error, count))
+    };
     let streams = in_parallel(count, |share| share.map(open).collect())?;
     let failed = |source| ClientError::Connect { address: address.to_owned(), source };
     streams.into_iter().map(|parts| Socket::of(parts, frame_bytes_max).map_err(failed)).collect()
+}
+
+/// The bootstrap connection worked, so a failure among many connections points to a limit rather than to wrong settings.
+fn explain_limit(error: ClientError, count: usize) -> ClientError {
+    let (ClientError::Connect { address, source } | ClientError::Io { address, source, .. }) = &error else {
+        return error;
+    };
+    let reason = if is_hang_up(source) {
+        format!(
+            "the broker closed one of {count} new connections; check its max.connections, max.connections.per.ip and open-file limit"
+        )
+    } else if source.kind() == io::ErrorKind::AddrNotAvailable {
+        format!(
+            "too few local ports for {count} connections; widen net.ipv4.ip_local_port_range or use more --hosts"
+        )
+    } else {
+        return error;
+    };
+    ClientError::Connect { address: address.clone(), source: io::Error::new(source.kind(), reason) }
 }
 
 /// Splits `0..count` among threads and concatenates their results in order.
