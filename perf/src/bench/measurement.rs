@@ -173,8 +173,11 @@ impl<'a> RunObserver<'a> {
             return;
         }
         self.local.read_kernel_counters(self.target);
-        let outcome = lock(partial).outcome();
-        let mut run = self.report(&outcome);
+        // Unpacked histograms are large: unpack them outside the lock, and move them instead of copying them.
+        let packed = lock(partial).clone();
+        let mut outcome = packed.outcome();
+        let intervals = std::mem::take(&mut outcome.measured.intervals);
+        let mut run = Run { intervals, ..self.report(&outcome) };
         run.document.partial_reasons = vec!["still running, or killed".to_string()];
         let run = assemble::judged(run, &self.load.settled.slos);
         if let Err(error) = save(self.load.role, &run, &outcome, self.load.dir) {
