@@ -100,7 +100,7 @@ impl<'a> LoadPhases<'a> {
             let (group, index) = (consumer / of, consumer % of);
             let assignment =
                 ConsumerAssignment { role, group, index, of, from, skips_prepared, until, one_way };
-            consumers.push(Consumer::new(assignment, run, tally)?);
+            consumers.push(Consumer::new(assignment, run, tally));
         }
         self.event_loop.reconnect()
     }

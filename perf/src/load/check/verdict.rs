@@ -135,7 +135,8 @@ impl PartitionCheck<'_> {
             expired,
             lost: missing - expired,
             duplicate,
-            reordered: worst(Span::reordered),
+            // A span alone mistakes a late duplicate of an earlier span's record for a reordering.
+            reordered: if log.duplicates() > 0 { log.reordered() } else { worst(Span::reordered) },
             corrupt: worst(|span| span.corrupt),
             unchecked: unread + without_ledger.map(|(_, sequences)| sequences.count()).sum::<u64>(),
             redelivered: spans.iter().map(|span| span.records).sum::<u64>().saturating_sub(read),

@@ -68,6 +68,11 @@ impl Fetcher {
         self.added.push(handle);
     }
 
+    /// When the request in flight was sent.
+    pub(super) fn sent_ns(&self) -> Option<u64> {
+        self.in_flight.as_ref().map(|request| request.sent_ns)
+    }
+
     pub(super) fn into_partitions(self) -> impl Iterator<Item = PartitionHandle> {
         self.partitions.into_iter().chain(self.added)
     }

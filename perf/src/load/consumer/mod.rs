@@ -10,6 +10,7 @@ mod assignment;
 mod fetcher;
 mod records;
 
+use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -17,15 +18,20 @@ use wire::Writer;
 
 pub(super) use self::assignment::{ConsumerAssignment, Role};
 use self::fetcher::Fetcher;
+use super::client::CALL_TIMEOUT;
 use super::group::cleanup::leave_and_delete;
 use super::group::member::Member;
 use super::group::positions::{PartitionHandle, Positions};
 use super::run::{RunContext, RunCounters};
-use super::socket::Socket;
+use super::socket::{Socket, SocketError};
 use super::{LoadError, clock};
 
 /// The node index for events on the coordinator's socket, which [`Consumer::tick`] serves.
 pub(super) const COORDINATOR: usize = usize::MAX;
+
+/// The first request timeout after the load. A consumer must leave a hung broker before the run stops waiting for
+/// progress, or the records that it has not read count as lost.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 struct FetchConnection {
@@ -43,6 +49,7 @@ pub(super) struct Consumer {
     connections: Vec<Option<FetchConnection>>,
     /// Partitions that are no longer fetched, because a new leader truncated them below the position.
     truncated: Vec<PartitionHandle>,
+    request_timeout: Duration,
     stopped: bool,
     out: Writer,
 }
@@ -53,23 +60,24 @@ impl Consumer {
         assignment: ConsumerAssignment<'_>,
         run: &RunContext,
         tally: &mut RunCounters,
-    ) -> Result<Consumer, LoadError> {
+    ) -> Consumer {
         tally.checker.expect_group(assignment.reader_group());
         let member = assignment.member(run).map(Box::new);
         let positions = match member {
             Some(_) => Positions::default(),
             None => assignment.positions(run, &mut tally.checker),
         };
-        Ok(Consumer {
+        Consumer {
             role: assignment.role,
             one_way: assignment.one_way,
             positions,
             member,
             connections: Vec::new(),
             truncated: Vec::new(),
+            request_timeout: if assignment.role == Role::ReadBack { DRAIN_TIMEOUT } else { CALL_TIMEOUT },
             stopped: false,
             out: Writer::new(),
-        })
+        }
     }
 
     /// Whether it lacks a connection to a broker that leads a partition that it reads or may be assigned.
@@ -100,6 +108,7 @@ impl Consumer {
 
     /// Signals the end of the load. Repeating consumers stop, and the others read to the end.
     pub(super) fn drain(&mut self) {
+        self.request_timeout = DRAIN_TIMEOUT;
         self.stopped = matches!(self.role, Role::Again | Role::CatchUp);
         if let Some(member) = &mut self.member {
             member.drain();
@@ -118,9 +127,17 @@ impl Consumer {
     }
 
     /// When [`Consumer::tick`] must be called even without a socket event.
-    pub(super) fn next_due_ns(&self, _run: &RunContext, now_ns: u64) -> u64 {
-        let delayed = self.connections.iter().flatten().map(|connection| connection.socket.next_due_ns());
-        delayed.chain(self.member.as_ref().map(|member| member.next_due_ns(now_ns))).min().unwrap_or(u64::MAX)
+    pub(super) fn next_due_ns(&self, run: &RunContext, now_ns: u64) -> u64 {
+        let member_ns = self.member.as_ref().map_or(u64::MAX, |member| member.next_due_ns(now_ns));
+        let due_ns = |c: &FetchConnection| c.socket.next_due_ns().min(self.deadline_ns(c, run));
+        self.connections.iter().flatten().map(due_ns).fold(member_ns, u64::min)
+    }
+
+    /// When a broker that neither responds nor closes the connection counts as failed. A single broker never does.
+    fn deadline_ns(&self, connection: &FetchConnection, run: &RunContext) -> u64 {
+        let sent_ns = connection.fetcher.sent_ns().filter(|_| run.leaders.are_several() && !self.stopped);
+        sent_ns
+            .map_or(u64::MAX, |sent_ns| sent_ns + (self.request_timeout + 2 * self.one_way).as_nanos() as u64)
     }
 
     /// Serves the group membership and sends a request on every idle connection.
@@ -134,6 +151,11 @@ impl Consumer {
             if self.connections[node].as_ref().is_some_and(|connection| connection.socket.is_due(now_ns)) {
                 self.writable(node, run, tally)?;
                 self.readable(node, run, tally)?;
+            }
+            if self.connections[node].as_ref().is_some_and(|c| self.deadline_ns(c, run) <= now_ns) {
+                // A broker that is only slow gets the full time on the next attempt.
+                self.request_timeout = CALL_TIMEOUT;
+                self.disconnect(node, run, tally, SocketError::Io(ErrorKind::TimedOut.into()).into())?;
             }
         }
         if let Some(member) = &mut self.member {
