@@ -43,7 +43,7 @@ def pod_command(container, variables):
     return [re.sub(r"\$\((\w+)\)", lambda match: str(variables[match[1]]), word) for word in words]
 
 
-class Hosts(unittest.TestCase):
+class HostsCase(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.bed = Testbed(cls.enterClassContext(contextlib.ExitStack()))
@@ -105,6 +105,8 @@ class Hosts(unittest.TestCase):
     def wait_for_workers_to_exit(self):
         wait_for(lambda: not any(map(workers, HOSTS)), "the workers to exit")
 
+
+class Runs(HostsCase):
     def test_twenty_topics_with_committing_groups(self):
         (self.dir / SHELL_TEXT).write_text("payload")
         groups = ("--groups=2", "--group-protocol=classic", "--commit-interval=200ms")
@@ -128,32 +130,6 @@ class Hosts(unittest.TestCase):
         wait_for(lambda: subprocess.run(delete, capture_output=True, check=False).returncode == 0, "records to delete")
         self.finish(bench, 5)
         self.assertEqual(self.report()["check"]["lost"], 12)
-
-    def test_killed_worker(self):
-        bench = self.running_bench("--duration=1h")
-        (worker,) = workers("load-a")
-        os.kill(worker, signal.SIGKILL)
-        self.assertIn("worker 0 on load-a", self.finish(bench, 4))
-        self.assert_partial([True, False])
-        self.wait_for_workers_to_exit()
-
-    def test_killed_coordinator(self):
-        bench = self.running_bench("--duration=1h", "--ssh-timeout=1h")
-        self.assertTrue(all(map(workers, HOSTS)))
-        bench.kill()
-        self.wait_for_workers_to_exit()
-        self.assert_partial([False, False])
-        self.assertNotIn(self.topic, ringlog("topic", "list"))
-
-    def test_silent_links(self):
-        bench = self.running_bench("--duration=1h", "--ssh-timeout=5s")
-        self.addCleanup(self.bed.network.mend_all)
-        for node in HOSTS.values():
-            self.bed.network.cut(network.CLIENTS, node)
-            self.bed.network.cut(node, network.CLIENTS)
-        self.assertIn("no response for 5s", self.finish(bench, 4))
-        self.assert_partial([True, True])
-        self.wait_for_workers_to_exit()
 
     def test_credentials_and_ctrl_c(self):
         password = uuid.uuid4().hex
@@ -206,6 +182,34 @@ class Hosts(unittest.TestCase):
         ]:
             result.write_text(changed)
             self.assertIn(error, self.finish(merge(run_id), 2))
+
+
+class Failures(HostsCase):
+    def test_killed_worker(self):
+        bench = self.running_bench("--duration=1h")
+        (worker,) = workers("load-a")
+        os.kill(worker, signal.SIGKILL)
+        self.assertIn("worker 0 on load-a", self.finish(bench, 4))
+        self.assert_partial([True, False])
+        self.wait_for_workers_to_exit()
+
+    def test_killed_coordinator(self):
+        bench = self.running_bench("--duration=1h", "--ssh-timeout=1h")
+        self.assertTrue(all(map(workers, HOSTS)))
+        bench.kill()
+        self.wait_for_workers_to_exit()
+        self.assert_partial([False, False])
+        self.assertNotIn(self.topic, ringlog("topic", "list"))
+
+    def test_silent_links(self):
+        bench = self.running_bench("--duration=1h", "--ssh-timeout=5s")
+        self.addCleanup(self.bed.network.mend_all)
+        for node in HOSTS.values():
+            self.bed.network.cut(network.CLIENTS, node)
+            self.bed.network.cut(node, network.CLIENTS)
+        self.assertIn("no response for 5s", self.finish(bench, 4))
+        self.assert_partial([True, True])
+        self.wait_for_workers_to_exit()
 
 
 if __name__ == "__main__":
