@@ -52,6 +52,9 @@ pub fn run_tracking_topic(
         std::thread::sleep(STOP_POLL);
     }
     let mut client = Client::connect_any(&plan.brokers, &plan.access)?;
+    if plan.existing_topic && plan.keys > 0 {
+        provision::check_not_compacted(&mut client, &plan.topic_names())?;
+    }
     let (sender, events) = channel();
     let worker = plan.worker.filter(|worker| worker.slice.count > 1);
     let link =

@@ -10,7 +10,7 @@ use super::client::{Client, ClientError};
 use super::plan::Plan;
 use super::setup::{
     LEADERS_POLL, LEADERS_TIMEOUT, NO_LEADER, TIMEOUT_MS, TopicMetadata, await_topic, check,
-    creation_request, describe_topics, grow_topic, refused,
+    creation_request, describe_topics, grow_topic, refused, topic_configs,
 };
 use super::topics::{Topics, TopicsView};
 
@@ -96,6 +96,18 @@ pub fn existing_partitions(client: &mut Client, names: &[String]) -> Result<usiz
         }
     }
     Ok(count)
+}
+
+/// Fails unless the topics are known not to be compacted. Test records would replace records with the same keys.
+pub(super) fn check_not_compacted(client: &mut Client, names: &[String]) -> Result<(), ClientError> {
+    for name in names {
+        let configs = topic_configs(client, name, &["cleanup.policy"])?;
+        if configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
+            let detail = "it is compacted, so test records could replace its records; use another topic";
+            return Err(refused(format!("cannot load topic {name}"), ErrorCode::InvalidConfig, Some(detail)));
+        }
+    }
+    Ok(())
 }
 
 fn wrong_partition_count(name: &str, topic: &TopicMetadata, expected: usize) -> ClientError {
