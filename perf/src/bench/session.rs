@@ -252,6 +252,10 @@ impl BenchSession {
         let measured = load.run(target).and_then(|(run, outcome)| {
             measurement::save(&self.role, &run, &outcome, &dir).map(|()| (run, outcome))
         });
+        // The bootstrap broker may have failed during the run.
+        if let Some(cluster) = measured.as_ref().ok().and_then(|(run, _)| run.document.remote.as_ref()) {
+            settled.plan.brokers.extend(cluster.brokers.iter().map(|broker| broker.address.clone()));
+        }
         if owns_topics.load(Ordering::Relaxed)
             && let Err(error) = target.delete_topics(&settled.plan)
         {
