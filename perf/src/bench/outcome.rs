@@ -181,6 +181,10 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
         reasons
             .push(format!("{count} records were rejected with {}", wire::ErrorCode::from_code(*code).name()));
     }
+    let unchecked = outcome.findings.unchecked;
+    if unchecked > 0 && outcome.all_slices && !outcome.interrupted && outcome.failure.is_none() {
+        reasons.push(format!("{unchecked} records could not be verified: the consumers did not finish"));
+    }
     if outcome.unanswered > 0 {
         reasons.push(format!("{} records received no response", outcome.unanswered));
     }
@@ -189,4 +193,24 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
     }
     let others_share = others.map(|others| others.others);
     Validity { late_share, achieved_share, steal_share, others_share, reasons, ..Validity::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bench::load_options::LoadOptions;
+    use crate::bench::resolve::settle;
+    use crate::load::PartialRun;
+
+    #[test]
+    fn unchecked_records_invalidate_a_finished_run_but_not_a_single_worker() {
+        let plan = settle(&LoadOptions::default(), &LoadOptions::default(), "t".to_owned()).plan;
+        for (unchecked, all_slices, valid) in [(0, true, true), (7, true, false), (7, false, true)] {
+            let mut outcome = Outcome { all_slices, interrupted: false, ..PartialRun::new(&plan).outcome() };
+            outcome.measured.counts.records_in = 1;
+            outcome.findings.unchecked = unchecked;
+            let reasons = validity(&outcome, &plan, None).reasons;
+            assert_eq!(reasons.is_empty(), valid, "{reasons:?}");
+        }
+    }
 }

@@ -37,6 +37,8 @@ pub struct Outcome {
     pub findings: DataCheckCounts,
     /// Whether the records were read and checked.
     pub checked: bool,
+    /// Whether the check had the evidence of every worker. A worker's own outcome does not.
+    pub all_slices: bool,
     /// Records sent, including the warm-up.
     pub records_sent: u64,
     /// Records acknowledged, including the warm-up.
@@ -95,6 +97,7 @@ impl Outcome {
             transactions: totals.transactions,
             groups: totals.groups,
             checked: verdict.as_ref().is_some_and(|verdict| verdict.checked),
+            all_slices,
             findings: verdict.map(|verdict| verdict.total).unwrap_or_default(),
             records_sent: totals.records_sent,
             records_acked: totals.records_acked,
