@@ -1,4 +1,4 @@
-"""Three brokers that are one cluster and share CPU 0, as child processes: ours, or Apache Kafka's as peers/kafka.toml describes it."""
+"""Brokers on CPU 0 as child processes, alone or in a cluster of three: Ringlog, or Apache Kafka as peers/kafka.toml describes it."""
 
 import contextlib
 import json
@@ -8,6 +8,8 @@ import socket
 import subprocess
 import time
 import tomllib
+from collections.abc import Callable
+from functools import partial
 
 import rig
 
@@ -85,40 +87,64 @@ class Cluster:
 class Ringlog(Cluster):
     title = "Ringlog"
 
-    def __init__(self, options, place):
+    def __init__(self, options, place, *overrides):
         super().__init__(options, place)
         for node, admin in zip(NODES, self.admin):
             settings = [f"node.id={node}", f"controller.quorum.voters={self.voters}", f"admin.listen={admin}"]
-            settings += [f"interbroker.listen=127.0.0.1:{self.quorum_ports[node]}"]
+            settings += [f"interbroker.listen=127.0.0.1:{self.quorum_ports[node]}", *overrides]
             self.commands[node] = [self.binary, "serve", "--data", f"{place}/{node}", "--listen", self.address_of(node), "--cores", "0"]
             self.commands[node] += [word for setting in settings for word in ("--set", setting)]
 
 
+def standalone(binary: str, data: str, *settings: str) -> rig.Broker:
+    """A single Ringlog broker with an admin endpoint, and with all of its threads on CPU 0."""
+    cpus = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {0})
+    try:
+        # `ringlog bench` finds the endpoint through this setting, so the port cannot be 0.
+        settings = (f"admin.listen={free_ports(1)[0]}", *settings)
+        return rig.Broker(binary, data, "--cores", "0", *(f"--set={setting}" for setting in settings))
+    finally:
+        os.sched_setaffinity(0, cpus)
+
+
+class KafkaPackage:
+    """Kafka's jars, in `home` or in the cache of `ringlog bench versus`. They are downloaded if they are missing."""
+
+    def __init__(self, data: str, home: str = "") -> None:
+        with open(os.path.join(PEERS, "kafka.toml"), "rb") as file:
+            peer = tomllib.load(file)
+        self.title, self.start = f"{peer['title']} {peer['version']}", peer["start"]
+        if missing := [program for program in peer["needs"] if not shutil.which(program)]:
+            rig.refuse(f"{self.title} needs {' and '.join(missing)} on the path")
+        self.home = os.path.abspath(home or f"{data}/peers/kafka-{peer['version']}")
+        if not os.path.exists(os.path.join(self.home, peer["fetch"]["proof"])):
+            for step in peer["fetch"]["steps"]:
+                _run(step, {"here": PEERS, "home": self.home})
+
+    def prepare(self, run: str, port: int, quorum_port: int, clustered: Callable[[str], str] | None = None) -> list[str]:
+        """Formats a node in the new directory `run` and returns its command. `clustered` adapts server.properties to a cluster."""
+        words = {"here": PEERS, "home": self.home, "run": run, "data": f"{run}/data", "port": port, "port2": quorum_port}
+        os.mkdir(run)
+        for name, source in self.start["files"].items():
+            with open(os.path.join(PEERS, source)) as template, open(os.path.join(run, name), "w") as file:
+                text = _filled(template.read(), words)
+                file.write(clustered(text) if clustered and name == "server.properties" else text)
+        for step in self.start["prepare"]:
+            _run([word for word in step if not (clustered and word == "--standalone")], words)
+        return [_filled(word, words) for word in self.start["command"]]
+
+
 class Kafka(Cluster):
-    """Each node is broker and controller. The packages lie where `ringlog bench versus` keeps them."""
+    """Each node is broker and controller."""
 
     def __init__(self, options, place):
         super().__init__(options, place)
-        with open(os.path.join(PEERS, "kafka.toml"), "rb") as file:
-            peer = tomllib.load(file)
-        self.title = f"{peer['title']} {peer['version']}"
-        if missing := [program for program in peer["needs"] if not shutil.which(program)]:
-            rig.refuse(f"{self.title} needs {' and '.join(missing)} on the path")
-        words = {"here": PEERS, "home": os.path.abspath(f"{options.data}/peers/kafka-{peer['version']}")}
-        if not os.path.exists(os.path.join(words["home"], peer["fetch"]["proof"])):
-            for step in peer["fetch"]["steps"]:
-                _run(step, words)
+        package = KafkaPackage(options.data)
+        self.title = package.title
         for node in NODES:
-            run = f"{self.place}/{node}"
-            words |= {"run": run, "data": f"{run}/data", "port": self.ports[node], "port2": self.quorum_ports[node]}
-            os.mkdir(run)
-            for name, source in peer["start"]["files"].items():
-                with open(os.path.join(PEERS, source)) as template, open(os.path.join(run, name), "w") as file:
-                    text = _filled(template.read(), words)
-                    file.write(self._one_of_three(text, node) if name == "server.properties" else text)
-            for step in peer["start"]["prepare"]:
-                _run([word for word in step if word != "--standalone"], words)
-            self.commands[node] = [_filled(word, words) for word in peer["start"]["command"]]
+            clustered = partial(self._one_of_three, node=node)
+            self.commands[node] = package.prepare(f"{self.place}/{node}", self.ports[node], self.quorum_ports[node], clustered)
 
     def _one_of_three(self, properties, node):
         # The session's length decides how long a failover takes, so it is Kafka's default again.

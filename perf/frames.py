@@ -127,3 +127,16 @@ def stored(answer):
     error = struct.unpack_from(">h", answer, at)[0]
     if error:
         raise RuntimeError(f"records were refused with error {error}")
+
+
+def find_coordinator(stream: socket.socket, group: str) -> None:
+    """Sends FindCoordinator v1 and ignores the response."""
+    ask(stream, frame(10, 1, text(group.encode()) + b"\0"))
+
+
+def commit_offset(stream: socket.socket, group: str, topic: str) -> None:
+    """Commits offset 0 of partition 0 with OffsetCommit v6, as a consumer with assigned partitions does."""
+    body = text(group.encode()) + struct.pack(">i", -1) + text(b"") + struct.pack(">i", 1) + text(topic.encode())
+    response = ask(stream, frame(8, 6, body + struct.pack(">iiqi", 1, 0, 0, -1) + text(b"")))
+    if error := struct.unpack(">h", response[-2:])[0]:
+        raise RuntimeError(f"an offset commit failed with error {error}")

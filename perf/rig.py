@@ -56,6 +56,14 @@ def refuse(sentence):
     sys.exit(3)
 
 
+def selected(choices: dict, names: str, flag: str) -> list:
+    """The choices for a comma-separated list of names, or for `all`."""
+    keys = list(choices) if names == "all" else names.split(",")
+    if unknown := [key for key in keys if key not in choices]:
+        refuse(f"unknown value {unknown[0]!r} for {flag}; choose from {', '.join(choices)}")
+    return [choices[key] for key in keys]
+
+
 def needs_room(directory, count):
     free = shutil.disk_usage(directory).free
     if free < count + 2 * GIB:

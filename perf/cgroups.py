@@ -1,0 +1,48 @@
+"""Caps the disk bandwidth of chosen processes with a temporary cgroup, as a cloud volume would."""
+
+import contextlib
+import os
+import tempfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Literal
+
+ROOT = Path("/sys/fs/cgroup")
+REQUIREMENT = "capping a disk needs root and the blkio (v1) or io (v2) cgroup controller"
+
+
+def hierarchy() -> Path | None:
+    """The writable cgroup hierarchy that controls I/O, if there is one."""
+    controllers = ROOT / "cgroup.subtree_control"
+    path = ROOT if controllers.exists() and "io" in controllers.read_text().split() else ROOT / "blkio"
+    return path if os.access(path, os.W_OK) else None
+
+
+def _disk(directory: str) -> str:
+    """MAJOR:MINOR of the whole disk, because the kernel does not throttle a partition."""
+    number = os.stat(directory).st_dev
+    device = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}").resolve()
+    if not device.exists():
+        raise RuntimeError(f"{directory} is not on a block device; choose another directory with --data")
+    return ((device.parent if (device / "partition").exists() else device) / "dev").read_text().strip()
+
+
+@contextlib.contextmanager
+def disk_cap(directory: str, direction: Literal["read", "write"], mb_per_s: float) -> Iterator[Callable[[int], object]]:
+    """Yields a function that puts a process under the cap. The process must exit before this context does.
+
+    With cgroup v1, the cap misses the kernel's background writeback, so it suits only durable topics.
+    """
+    parent = hierarchy()
+    if parent is None:
+        raise RuntimeError(REQUIREMENT)
+    disk, rate = _disk(directory), int(mb_per_s * 1e6)
+    group = Path(tempfile.mkdtemp(prefix="ringlog-", dir=parent))
+    try:
+        if parent == ROOT:
+            (group / "io.max").write_text(f"{disk} {direction[0]}bps={rate}")
+        else:
+            (group / f"blkio.throttle.{direction}_bps_device").write_text(f"{disk} {rate}")
+        yield lambda pid: (group / "cgroup.procs").write_text(str(pid))
+    finally:
+        group.rmdir()
