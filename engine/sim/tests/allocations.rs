@@ -112,7 +112,7 @@ fn a_warm_append_commit_and_hot_read_allocate_nothing() {
             count(&mut seen.commit, || commits.step());
         }
         writer.step();
-        if shard.durable() >= appended.ticket {
+        if shard.durable().covers(appended.ticket) {
             let from = Offset((appended.base_offset.0 - 2).max(0));
             let read = count(&mut seen.read, || ready(shard.read(key, from, FETCH_BYTES, true)));
             assert!(read.expect("in memory").bytes >= batch.len());

@@ -34,8 +34,6 @@ bugs! {
     FlushBeforeExtents,
     /// Blocks that a segment's file only has are taken for blocks that are overwritten in place.
     TrustFreshBlocks,
-    /// The block that two batches of one extent share has other bytes for the end of the first.
-    SpoilSeam,
     /// A partition without records starts again at offset 0 after a restart.
     ReuseOffsets,
     /// A checkpoint remembers no producer.
@@ -229,6 +227,24 @@ bugs! {
     ForgetDecidedEnds,
     /// Offsets count though their transaction was aborted.
     CommitAbortedOffsets,
+    /// A partition changes lanes before its entries in the relaxed lane are flushed.
+    ChangeLaneUnflushed,
+    /// Durable frames do not record which relaxed frames precede them.
+    OmitRelaxedMark,
+    /// A flush of the relaxed lane omits all but its newest file.
+    FlushNewestRelaxedFile,
+    /// A transaction is decided before its records in the relaxed lane are flushed.
+    DecideBeforeRelaxedFlush,
+    /// A deferred range also uses the batches that had its positions before a truncation.
+    MapTruncatedBatches,
+    /// A checkpoint omits the deferred ranges.
+    ForgetDeferredRanges,
+    /// A journal file is released although a deferred range needs it.
+    ReleaseRetainedEarly,
+    /// A deferred range shrinks although the backfilled blocks were not flushed.
+    BackfillWithoutFlush,
+    /// A deferred range includes the block that its first batch shares with earlier batches.
+    DeferSharedBlock,
 }
 
 #[cfg(all(feature = "planted", debug_assertions))]

@@ -18,7 +18,7 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 
 pub use credit::{Credit, Credits};
-pub use network::{Address, Link, LinkError, Network};
+pub use network::{Address, Link, LinkError, Network, Pieces};
 pub use presence::{FileId, PathLoss, PathState, loss};
 pub(crate) use rewrite::write_again;
 pub use runtime::{Chunk, Loan, Runtime};
@@ -235,6 +235,11 @@ pub trait Disk: Clone + 'static {
         self.take(len).expect("a disk without memory beside its pool is given batches that fit it")
     }
 
+    /// Waits for a buffer that counts against the readers' share of the pool, like the result of [`Disk::read`].
+    async fn lease(&self, len: usize) -> Self::Buf {
+        self.take_beside(len)
+    }
+
     /// Freezes the first `len` bytes of a buffer. `len` must be a multiple of [`BLOCK`] if the
     /// chunk is to be written.
     fn seal(&self, buf: Self::Buf, len: usize) -> Self::Chunk;
@@ -270,14 +275,15 @@ pub trait Disk: Clone + 'static {
     async fn allocate(&self, file: &Self::File, len: u64) -> DiskResult<()>;
     /// Writes a whole chunk at a block position.
     async fn write(&self, file: &Self::File, at: u64, chunk: Self::Chunk) -> DiskResult<()>;
-    /// As `write`, for bytes that no flush need cover soon: it is enough that they outlive this process. A later `flush` covers
-    /// them like any others, and takes longer for it.
+    /// As `write`, but through the page cache: the bytes survive the process, and a later `flush` makes them durable.
+    ///
+    /// A file must never get both direct and cached writes. If they touch the same page, Linux fails the next flush.
     async fn write_cached(&self, file: &Self::File, at: u64, chunk: Self::Chunk) -> DiskResult<()> {
         self.write(file, at, chunk).await
     }
-    /// As `write`, and these bytes are durable when it returns. What else the file has to flush may stay.
+    /// As `write_cached`, and these bytes are durable on return. The file's other cached writes may stay unflushed.
     async fn write_durably(&self, file: &Self::File, at: u64, chunk: Self::Chunk) -> DiskResult<()> {
-        self.write(file, at, chunk).await?;
+        self.write_cached(file, at, chunk).await?;
         self.flush(file).await
     }
     /// Reads `len` bytes at a block position; shorter at the end of the file. A read that finds no memory beside

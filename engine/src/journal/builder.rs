@@ -11,7 +11,7 @@ use super::layout::{
     BatchPlacement, ENTRY_BYTES, EntryHeader, EntryKind, FRAME_BYTES_MAX, FRAME_HEADER_BYTES, FrameHeader,
 };
 use super::log_ends::{LOG_ENDS_BYTES_MAX, LogEnd};
-use crate::base::{Bug, Offset, planted};
+use crate::base::Offset;
 use crate::io::{BLOCK, IO_BYTES_MAX};
 use crate::record::{BatchHeader, HEADER_BYTES};
 
@@ -66,6 +66,7 @@ pub struct FrameBuilder<B> {
     lists: u32,
     entries_crc: u32,
     needs_flush: bool,
+    relaxed_mark: u64,
     extents: Vec<Extent<B>>,
     /// The number of batch bytes that are stored only in extents.
     extent_bytes: usize,
@@ -105,6 +106,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
             lists: 0,
             entries_crc: 0,
             needs_flush: false,
+            relaxed_mark: 0,
             extents: Vec::new(),
             extent_bytes: 0,
             recent: [0; 2],
@@ -117,10 +119,9 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         self.bytes == 0
     }
 
-    /// Whether any entry must be flushed before it is acknowledged.
-    #[must_use]
-    pub fn needs_flush(&self) -> bool {
-        self.needs_flush
+    /// Sets the [relaxed mark](FrameHeader::relaxed_mark) of the frames that are sealed from now on.
+    pub fn set_relaxed_mark(&mut self, sequence: u64) {
+        self.relaxed_mark = sequence;
     }
 
     /// Returns the number of bytes added so far, including extents.
@@ -178,9 +179,7 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
 
     /// Adds a batch whose full blocks are written directly to its segment, and marks the frame as needing a flush.
     ///
-    /// The full blocks are copied into separate buffers, and the header, head and tail into the frame. Consecutive
-    /// batches join one [`Extent`], whose buffers are sized by `share`: the number of bytes that the partition is
-    /// expected to have in this frame.
+    /// The full blocks are copied into separate buffers, and the header, head and tail into the frame.
     ///
     /// # Errors
     /// As [`FrameBuilder::push_batch`].
@@ -192,7 +191,6 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         slot: u32,
         place: &BatchPlacement,
         batch: &[u8],
-        share: usize,
         mut allocate: impl FnMut(usize) -> Option<B>,
     ) -> Result<(), NoMemory> {
         assert!(
@@ -207,14 +205,8 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
             batch.len(),
             place.position
         );
-        let joined = self.extents.iter().rposition(|extent| extent.is_continued_by(slot, place));
-        let (index, new_extent) = (joined.unwrap_or(self.extents.len()), Extent::new(slot, place));
         let tail_at = shape.head + shape.middle;
-        let own = joined.map_or(shape.head, |_| 0)..tail_at;
-        let extent = self.extents.get(index).unwrap_or(&new_extent);
-        let additional = extent.tail.len() + own.len();
-        let expected = if share > batch.len() + BLOCK { share } else { 0 };
-        let buffers = extent.buffers_for(additional, expected, &mut allocate).ok_or(NoMemory)?;
+        let mut extent = Extent::allocate(slot, place, shape.middle, &mut allocate).ok_or(NoMemory)?;
         self.reserve(ENTRY_BYTES + shape.payload_bytes(), allocate)?;
 
         let (head, header) = stamped(place, batch);
@@ -226,18 +218,11 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         let start = self.bytes as u32;
         ends().for_each(|part| self.put(part));
 
-        self.extents.extend(joined.is_none().then_some(new_extent));
-        let extent = &mut self.extents[index];
-        extent.buffers.extend(buffers);
-        let tail_before = std::mem::replace(&mut extent.tail, self.bytes - shape.tail..self.bytes);
-        let tail_before = if planted(Bug::SpoilSeam) { 0..tail_before.len() } else { tail_before };
-        slice_range(&self.buffers, tail_before)
-            .chain(slice_range(&stamped, own))
-            .for_each(|part| extent.put(part));
-
+        slice_range(&stamped, shape.head..tail_at).for_each(|part| extent.put(part));
+        let stored = BatchStorage::Extent(self.extents.len() as u32);
+        self.extents.push(extent);
         self.needs_flush = true;
         self.extent_bytes += shape.middle;
-        let stored = BatchStorage::Extent(index as u32);
         self.entries.push(FrameEntry::batch(slot, place, &header, start, batch.len(), stored));
         Ok(())
     }
@@ -375,7 +360,15 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         assert!(flush_mark < sequence);
         let payload = (self.bytes - FRAME_HEADER_BYTES) as u32;
         let entries = self.entries.len() as u32 + std::mem::take(&mut self.lists);
-        let header = FrameHeader::new(incarnation, sequence, flush_mark, payload, entries, self.entries_crc);
+        let header = FrameHeader::new(
+            incarnation,
+            sequence,
+            flush_mark,
+            self.relaxed_mark,
+            payload,
+            entries,
+            self.entries_crc,
+        );
         self.buffers[0][..FRAME_HEADER_BYTES].copy_from_slice(header.as_bytes());
 
         let disk_bytes = self.bytes.next_multiple_of(BLOCK);

@@ -8,7 +8,7 @@
 //! | bytes | field |
 //! |---|---|
 //! | 0–7 | magic `RLJRNL01`, or `RLJRNL02` if a frame of the file may hold a `state` entry |
-//! | 8–15 | incarnation: increases per core with each use of a file; the low 16 bits are the core |
+//! | 8–15 | incarnation: increases per lane with each use of a file; the low 16 bits are the core |
 //! | 16–23 | the sequence number of the file's first frame |
 //! | 24–25 | core |
 //! | 26–27 | number of unflushed frames (relaxed topics only) just before the first frame; saturates at 65,535 |
@@ -20,8 +20,8 @@
 //! |---|---|
 //! | 0–7 | magic `RLFRAME1` |
 //! | 8–15 | incarnation of the file |
-//! | 16–23 | zero |
-//! | 24–31 | sequence number, consecutive per core |
+//! | 16–23 | relaxed mark: in a durable frame, the last relaxed frame acknowledged before it was sealed; otherwise zero |
+//! | 24–31 | sequence number, consecutive per lane |
 //! | 32–39 | flush mark: the highest sequence known durable when this frame was written |
 //! | 40–43 | bytes of entries that follow the header |
 //! | 44–47 | number of entries |
@@ -61,6 +61,7 @@
 use zerocopy::byteorder::little_endian::{I32, I64, U16, U32, U64};
 use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes, KnownLayout, Unaligned};
 
+use super::lane::Lane;
 use crate::base::{LeaderEpoch, Offset, PartitionKey, TopicId, WallMs};
 use crate::io::BLOCK;
 
@@ -216,7 +217,7 @@ impl FileHeader {
 pub struct FrameHeader {
     magic: [u8; 8],
     incarnation: U64,
-    zero: U64,
+    relaxed_mark: U64,
     sequence: U64,
     flush_mark: U64,
     payload_bytes: U32,
@@ -234,6 +235,7 @@ impl FrameHeader {
         incarnation: u64,
         sequence: u64,
         flush_mark: u64,
+        relaxed_mark: u64,
         payload_bytes: u32,
         entries: u32,
         entries_crc: u32,
@@ -241,7 +243,7 @@ impl FrameHeader {
         let mut header = FrameHeader {
             magic: FRAME_MAGIC,
             incarnation: incarnation.into(),
-            zero: 0.into(),
+            relaxed_mark: relaxed_mark.into(),
             sequence: sequence.into(),
             flush_mark: flush_mark.into(),
             payload_bytes: payload_bytes.into(),
@@ -286,6 +288,12 @@ impl FrameHeader {
     #[must_use]
     pub fn flush_mark(&self) -> u64 {
         self.flush_mark.get()
+    }
+
+    /// The last frame of the relaxed lane that recovery must replay before this frame, or 0 if there is none.
+    #[must_use]
+    pub fn relaxed_mark(&self) -> u64 {
+        self.relaxed_mark.get()
     }
 
     /// The total size of the entries in bytes.
@@ -487,15 +495,40 @@ impl EntryHeader {
     }
 }
 
-/// Returns the name of a journal file, such as `journal-00000007`.
+/// The name of a file that exists while a core has a relaxed lane. Releases without lanes would ignore that lane's
+/// records, but they take this file for a journal file in a newer format and refuse to start.
+pub const LANE_GUARD_NAME: &str = "journal-99999999";
+
+/// Returns the contents of the file named [`LANE_GUARD_NAME`].
+#[must_use]
+pub fn lane_guard() -> Vec<u8> {
+    let mut block =
+        b"RLJRNL03\nThis core has a relaxed journal lane. Shut down cleanly before a downgrade.\n".to_vec();
+    block.resize(BLOCK, 0);
+    block
+}
+
+fn file_prefix(lane: Lane) -> &'static str {
+    match lane {
+        Lane::Durable => "journal-",
+        Lane::Relaxed => "journal-relaxed-",
+    }
+}
+
+/// Returns the name of a journal file, such as `journal-00000007` or `journal-relaxed-00000002`.
 #[must_use]
 pub fn file_name(number: u32) -> String {
-    format!("journal-{number:08}")
+    let lane = Lane::of_file(number);
+    format!("{}{:08}", file_prefix(lane), number - lane.first_file())
 }
 
 /// Parses the number from a journal file's name. Returns `None` for any other name.
 #[must_use]
 pub fn file_number(name: &str) -> Option<u32> {
-    let digits = name.strip_prefix("journal-")?;
-    (digits.len() == 8).then(|| digits.parse().ok()).flatten()
+    Lane::ALL.into_iter().find_map(|lane| {
+        let digits = name
+            .strip_prefix(file_prefix(lane))
+            .filter(|digits| digits.len() == 8 && name != LANE_GUARD_NAME)?;
+        Some(lane.first_file() + digits.parse::<u32>().ok()?)
+    })
 }

@@ -1,7 +1,7 @@
 //! The journal: a per-core write-ahead log that stores records before they are acknowledged.
 //!
 //! A commit combines the appends of all partitions of a core into one frame, which needs one aligned write and one
-//! flush. A frame is durable once a completed flush covers that frame and all earlier frames of the core. The full
+//! flush. A frame is durable once a completed flush covers that frame and all earlier frames of its lane. The full
 //! blocks of a large batch may be written directly to its segment as an extent. The frame is then durable only once the
 //! extent is.
 //!
@@ -13,6 +13,7 @@
 //! | File | Contents |
 //! |---|---|
 //! | `layout` | file, frame and entry headers |
+//! | `lane` | the durable and the relaxed [`Lane`] |
 //! | `builder` | [`FrameBuilder`], which fills a frame |
 //! | `extent` | large batches that are written directly to segments |
 //! | `log_ends` | entries that identify the partitions affected by a corrupt frame |
@@ -24,6 +25,7 @@
 mod builder;
 mod extent;
 mod high_watermark;
+mod lane;
 mod layout;
 mod log_ends;
 mod reframe;
@@ -33,14 +35,15 @@ mod scan;
 pub use builder::{BatchStorage, FrameBuilder, FrameEntry, NoMemory, SealedFrame};
 pub use extent::{BlockSplit, Extent, ExtentView};
 pub use high_watermark::HighWatermarkEntry;
+pub use lane::{Lane, LanePosition, PerLane};
 pub use layout::{
     BatchPlacement, ENTRY_BYTES, EntryHeader, EntryKind, FILE_HEADER_BYTES, FRAME_BYTES_MAX,
-    FRAME_HEADER_BYTES, FileHeader, FrameHeader, file_name, file_number, may_belong_to_core,
-    next_incarnation,
+    FRAME_HEADER_BYTES, FileHeader, FrameHeader, LANE_GUARD_NAME, file_name, file_number, lane_guard,
+    may_belong_to_core, next_incarnation,
 };
 pub use log_ends::LogEnd;
 pub use reframe::reframe;
-pub use ring::{JournalFile, JournalRing};
+pub use ring::{JournalFile, JournalLocation, JournalRing};
 pub use scan::{
     FrameError, FrameView, JournalEntries, JournalEntry, ScanEnd, ScanVerdict, classify_scan_end,
 };

@@ -47,7 +47,15 @@ pub fn reframe(
         put(&mut out, &batch, &[extent.head, &middle, extent.tail]);
     }
     let payload = (out.len() - FRAME_HEADER_BYTES) as u32;
-    let header = FrameHeader::new(incarnation, old.sequence(), flush_mark, payload, old.entries(), crc);
+    let header = FrameHeader::new(
+        incarnation,
+        old.sequence(),
+        flush_mark,
+        old.relaxed_mark(),
+        payload,
+        old.entries(),
+        crc,
+    );
     out[..FRAME_HEADER_BYTES].copy_from_slice(header.as_bytes());
     out.resize(out.len().next_multiple_of(BLOCK), 0);
     out
@@ -85,8 +93,8 @@ mod tests {
         let allocate = |bytes: usize| Some(vec![0xEE_u8; bytes.next_multiple_of(BLOCK)]);
         let (small, large) = (batch(100), batch(50_000));
         builder.push_batch(0, &place(10, 0), &small, true, allocate).expect("memory");
-        builder.push_extent(1, &place(11, small.len() as u64), &large, 0, allocate).expect("memory");
-        builder.push_extent(2, &place(12, 5_000), &large, 0, allocate).expect("memory");
+        builder.push_extent(1, &place(11, small.len() as u64), &large, allocate).expect("memory");
+        builder.push_extent(2, &place(12, 5_000), &large, allocate).expect("memory");
         builder.push_log_start(0, &place(3, 0), allocate).expect("memory");
         let sealed = builder.seal(5, 70, 69, Vec::new());
         let frame: Vec<u8> = sealed.buffers.iter().flat_map(|(b, n)| b[..*n].to_vec()).collect();

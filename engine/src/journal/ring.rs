@@ -1,16 +1,47 @@
 //! Assigns frames to journal files and tracks when each file can be reused.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
+use super::lane::Lane;
 use super::layout::FILE_HEADER_BYTES;
 
 /// A journal file in use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct JournalFile {
-    /// The number in the file's name.
+    /// The file's number, which determines its lane and its name.
     pub number: u32,
     /// The file's length in bytes.
     pub bytes: u64,
+}
+
+impl JournalFile {
+    /// The lane that owns the file.
+    #[must_use]
+    pub fn lane(self) -> Lane {
+        Lane::of_file(self.number)
+    }
+}
+
+/// A byte position in a core's journal files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct JournalLocation {
+    /// The file's number.
+    pub file: u32,
+    /// The file's incarnation.
+    pub incarnation: u64,
+    /// The byte position in the file.
+    pub position: u64,
+}
+
+/// The state of a file that holds the only copy of some batches.
+#[derive(Clone, Copy, Debug)]
+enum HeldFile {
+    /// No checkpoint covers all its frames yet.
+    InUse,
+    /// The file has left the ring, and can return to it.
+    Retained(JournalFile),
+    /// The file has left the ring after an I/O error.
+    Failed(JournalFile),
 }
 
 /// A file that holds frames.
@@ -31,7 +62,7 @@ struct PinnedFile {
     next: JournalFile,
 }
 
-/// The journal files of one core, in order of use.
+/// The journal files of one lane, in order of use.
 ///
 /// A file cycles through `active → sealed → free → active`. [`JournalRing::trim`] frees a sealed file once a checkpoint
 /// covers its last frame. If no free file is usable, the active file is reused as soon as all its frames are covered.
@@ -49,9 +80,10 @@ pub struct JournalRing {
     free: VecDeque<JournalFile>,
     /// Files that failed and hold frames that no checkpoint covers yet.
     failed: Vec<UsedFile>,
-    /// Failed files that recovery no longer needs.
+    /// Failed and surplus files that recovery no longer needs.
     deletable: Vec<JournalFile>,
     pinned: Option<PinnedFile>,
+    held: BTreeMap<u32, HeldFile>,
 }
 
 impl JournalRing {
@@ -128,6 +160,61 @@ impl JournalRing {
         self.free.push_back(file);
     }
 
+    /// Adds a file whose frames a checkpoint covers. Unless it is held, it becomes free or, without `reuse`, deletable.
+    pub fn adopt(&mut self, file: JournalFile, reuse: bool) {
+        match self.held.get_mut(&file.number) {
+            Some(held) => *held = HeldFile::Retained(file),
+            None if reuse => self.free.push_back(file),
+            None => self.deletable.push(file),
+        }
+    }
+
+    /// Keeps a file from being reused or deleted. Once a checkpoint covers its frames it is *retained*: it leaves the
+    /// ring and no longer counts as one of its files.
+    pub fn hold(&mut self, number: u32) {
+        debug_assert!(
+            self.free.iter().all(|file| file.number != number),
+            "journal file {number} is already free"
+        );
+        self.held.entry(number).or_insert(HeldFile::InUse);
+    }
+
+    /// Ends [`JournalRing::hold`]. A retained file becomes free or, without `reuse` or after an I/O error, deletable.
+    pub fn release(&mut self, number: u32, reuse: bool) {
+        match self.held.remove(&number) {
+            Some(HeldFile::Retained(file)) if reuse => self.free.push_back(file),
+            Some(HeldFile::Retained(file) | HeldFile::Failed(file)) => self.deletable.push(file),
+            Some(HeldFile::InUse) | None => {}
+        }
+    }
+
+    /// Whether any file is held.
+    #[must_use]
+    pub fn has_held(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// Returns a held file once it has left the ring.
+    #[must_use]
+    pub fn retained(&self, number: u32) -> Option<JournalFile> {
+        match self.held.get(&number)? {
+            HeldFile::Retained(file) | HeldFile::Failed(file) => Some(*file),
+            HeldFile::InUse => None,
+        }
+    }
+
+    /// Whether the only file with frames is the active one and is held, so that no checkpoint can free a file.
+    #[must_use]
+    pub fn is_blocked_by_hold(&self) -> bool {
+        self.sealed.is_empty() && self.active.is_some_and(|used| self.held.contains_key(&used.file.number))
+    }
+
+    /// The highest sequence number that a checkpoint covers.
+    #[must_use]
+    pub fn covered(&self) -> u64 {
+        self.covered
+    }
+
     /// Reserves `bytes` for a frame in the active file and returns the file and position. Returns `None` if the frame
     /// does not fit or no file is active.
     pub fn reserve(&mut self, sequence: u64, bytes: usize) -> Option<(JournalFile, u64)> {
@@ -149,7 +236,11 @@ impl JournalRing {
         let pinned = self.pinned.map(|pinned| pinned.file);
         let file = match self.free.iter().position(|file| fits(file) && pinned != Some(*file)) {
             Some(index) => self.free.remove(index)?,
-            None => self.active.filter(|a| a.last_sequence <= self.covered && fits(&a.file))?.file,
+            None => {
+                let is_obsolete =
+                    |a: &UsedFile| a.last_sequence <= self.covered && !self.held.contains_key(&a.file.number);
+                self.active.filter(|a| is_obsolete(a) && fits(&a.file))?.file
+            }
         };
         if let Some(full) = self.active.take()
             && full.file != file
@@ -204,13 +295,14 @@ impl JournalRing {
             self.failed.drain(..).partition(|used| used.last_sequence <= covered);
         self.failed = failed;
         self.pinned.take_if(|pinned| deletable.iter().any(|used| used.file == pinned.next));
-        self.deletable.extend(deletable.into_iter().map(|used| used.file));
-        while let Some(used) = self.sealed.front() {
-            if used.last_sequence > covered {
-                break;
+        for UsedFile { file, .. } in deletable {
+            match self.held.get_mut(&file.number) {
+                Some(held) => *held = HeldFile::Failed(file),
+                None => self.deletable.push(file),
             }
-            self.free.push_back(used.file);
-            self.sealed.pop_front();
+        }
+        while let Some(used) = self.sealed.pop_front_if(|used| used.last_sequence <= covered) {
+            self.adopt(used.file, true);
         }
     }
 }

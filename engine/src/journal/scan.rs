@@ -105,6 +105,19 @@ impl<'a> FrameView<'a> {
     /// # Errors
     /// Returns the check that failed. No part of such a frame may be used.
     pub fn verify(bytes: &'a [u8], incarnation: u64, expected: u64) -> Result<FrameView<'a>, FrameError> {
+        let view = FrameView::verify_headers(bytes, incarnation, expected)?;
+        match view.entries().find(|entry| !planted(Bug::IgnoreFrameChecksum) && !is_payload_valid(entry)) {
+            Some(entry) => Err(FrameError::Batch { sequence: expected, at: entry.at }),
+            None => Ok(view),
+        }
+    }
+
+    /// Like [`FrameView::verify`], but does not check the payloads. The entries' positions and lengths are reliable.
+    pub(crate) fn verify_headers(
+        bytes: &'a [u8],
+        incarnation: u64,
+        expected: u64,
+    ) -> Result<FrameView<'a>, FrameError> {
         let header = FrameHeader::peek(bytes)
             .filter(|h| h.incarnation() == incarnation)
             .ok_or(FrameError::Absent { incarnation })?;
@@ -134,13 +147,7 @@ impl<'a> FrameView<'a> {
         if !header.matches(crc) {
             return Err(bad);
         }
-        let view = FrameView { header, entries };
-        for entry in view.entries() {
-            if !is_payload_valid(&entry) {
-                return Err(FrameError::Batch { sequence, at: entry.at });
-            }
-        }
-        Ok(view)
+        Ok(FrameView { header, entries })
     }
 
     /// Iterates over the entries in order, skipping unknown kinds from newer releases.

@@ -8,7 +8,7 @@ use super::scrubber::state::ScrubLimits;
 use super::settings::ShardSettings;
 use crate::base::Now;
 use crate::io::{Disk, DiskResult, FileName};
-use crate::journal::JournalFile;
+use crate::journal::Lane;
 
 impl<D: Disk> Shard<D> {
     /// Applies `settings` to a recovered shard and makes it ready to serve. The first journal file is preallocated
@@ -57,22 +57,13 @@ impl<D: Disk> Shard<D> {
             if self.inner.recycler.enqueue_if_deleted(&entry.name, entry.len) {
                 continue;
             }
-            // Never reuse the number of a quarantined journal file: a later quarantine would overwrite that file.
-            let base = entry.name.base();
-            let name = base.strip_prefix("damaged-").unwrap_or(base);
-            let Some(number) = crate::journal::file_number(name) else { continue };
-            self.inner.journal.reserve_file_number(number);
-            if name != base {
-                continue;
-            }
-            if entry.len >= self.inner.env.settings().journal_bytes_first {
-                self.inner
-                    .journal
-                    .reuse(JournalFile { number, bytes: entry.len }, self.inner.env.settings().journal_files);
-            }
+            self.inner.journal.adopt(&entry);
         }
-        if !self.inner.journal.has_free() {
-            self.inner.journal.prepare_journal(self.inner.env.settings().journal_bytes_first).await?;
+        if !self.inner.journal.has_free(Lane::Durable) {
+            self.inner
+                .journal
+                .prepare_journal(Lane::Durable, self.inner.env.settings().journal_bytes_first)
+                .await?;
         }
         Ok(())
     }
@@ -87,7 +78,7 @@ impl<D: Disk> Shard<D> {
         self.inner.recycler.expire_reuse_candidates(now.mono);
         self.inner.writer.retry_offline();
         self.inner.segment_reader.free_memory_for_read(&self.inner.env.disk);
-        self.inner.appender.expire_large_batch(self.inner.journal.durable().0, now);
+        self.inner.appender.expire_large_batch(now);
         self.check_components();
         self.inner.env.signals.writer_wakeup.notify();
         self.inner.env.signals.capacity_freed.notify();

@@ -35,7 +35,6 @@ use crate::ring::{self, Sleep, spawn};
 use crate::transfers::{self, DirectFile};
 use crate::watchdog::within;
 use crate::write_back::WriteBack;
-use crate::write_gate::blocks_share_pages;
 
 /// How long an operation may take before its caller gets [`DiskFault::Timeout`]. The watch looks
 /// once a second, so it may be up to two seconds more.
@@ -241,7 +240,6 @@ impl RingDisk {
     }
 
     async fn write_now(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
-        let _permit = file.inner.writes.enter_direct().await;
         fairness::note_write();
         // The first short write may be the last that fits; the second then says why.
         for _ in 0..2 {
@@ -250,6 +248,22 @@ impl RingDisk {
             }
         }
         Err(disk_error(DiskOp::Write, &file.inner.name, &io::ErrorKind::WriteZero.into()))
+    }
+
+    /// Runs a write through the page cache on a blocking thread.
+    async fn write_on_thread(
+        &self,
+        file: &File,
+        at: u64,
+        bytes: &[u8],
+        write: fn(OwnedFd, u64, &[u8]) -> io::Result<()>,
+    ) -> DiskResult<()> {
+        let name = &file.inner.name;
+        let fd = file.inner.cached().and_then(OwnedFd::try_clone);
+        let fd = fd.map_err(|e| disk_error(DiskOp::Write, name, &e))?;
+        // Pool memory cannot leave this core.
+        let bytes = bytes.to_vec();
+        self.run_blocking(DiskOp::Write, name, move || write(fd, at, &bytes)).await
     }
 
     async fn read_into(&self, file: &File, at: u64, len: usize, buf: Buf) -> DiskResult<Chunk> {
@@ -300,6 +314,11 @@ impl Disk for RingDisk {
     fn take_beside(&self, len: usize) -> Buf {
         let credit = self.inner.pool.credits.take_beside(Credits::cost(len));
         Buf { memory: Memory::from_heap(credit.bytes()), _credit: credit }
+    }
+
+    async fn lease(&self, len: usize) -> Buf {
+        let credit = self.inner.pool.credits.lease(Credits::cost(len)).await;
+        memory(&self.inner.pool, credit).await
     }
 
     fn seal(&self, buf: Buf, len: usize) -> Chunk {
@@ -362,20 +381,21 @@ impl Disk for RingDisk {
         self.in_time(DiskOp::Write, &file.inner.name, written).await?
     }
 
-    /// A plain call: the bytes are copied and nobody waits for the disk, as long as the system has memory for them.
+    /// Calls the kernel directly, because copying to the page cache does not wait for the disk. While the kernel throttles
+    /// such writes, they run on another thread, so that the core's other work continues.
     async fn write_cached(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
-        if self.inner.write_back.is_behind(self.now()) || self.inner.faults.stalls_writes() {
-            return self.write(file, at, chunk).await;
-        }
         check_transfer(at, chunk.len());
-        let permit = file.inner.writes.enter_buffered().await;
         let began = self.now();
+        if self.inner.write_back.is_behind(began) {
+            Box::pin(self.write_on_thread(file, at, &chunk, blocking_fs::write_all_at)).await?;
+            self.inner.write_back.note(began, self.now());
+            return Ok(());
+        }
         let step = Step::of(DiskOp::Write, &file.inner.name);
         step.reached(Moment::Before);
         fairness::note_write();
         let work = fairness::begin();
         let written = file.inner.cached().and_then(|cached| blocking_fs::write_all_at(cached, at, &chunk));
-        drop(permit);
         written.map_err(|e| disk_error(DiskOp::Write, &file.inner.name, &e))?;
         step.reached(Moment::After);
         self.inner.write_back.note(began, self.now());
@@ -385,18 +405,10 @@ impl Disk for RingDisk {
 
     async fn write_durably(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
         if self.inner.faults.skips(SkippedSync::Flush) {
-            return self.write(file, at, chunk).await;
+            return self.write_cached(file, at, chunk).await;
         }
         check_transfer(at, chunk.len());
-        let name = &file.inner.name;
-        let fd = file.inner.cached().and_then(OwnedFd::try_clone);
-        let fd = fd.map_err(|e| disk_error(DiskOp::Write, name, &e))?;
-        // What a thread gets must not be this core's memory.
-        let bytes = chunk.to_vec();
-        // This write includes a flush, so direct writes only wait for it if they could share its page.
-        let is_exclusive = blocks_share_pages(file.inner.fd());
-        let _permit = if is_exclusive { Some(file.inner.writes.enter_buffered().await) } else { None };
-        self.run_blocking(DiskOp::Write, name, move || blocking_fs::write_durably(&fd, at, &bytes)).await
+        self.write_on_thread(file, at, &chunk, blocking_fs::write_durably).await
     }
 
     async fn read(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {

@@ -9,7 +9,6 @@ use engine::io::{DiskError, DiskFault, DiskOp, FileName};
 
 use crate::blocking_fs;
 use crate::transfers::DirectFile;
-use crate::write_gate::WriteGate;
 
 /// An open file.
 #[derive(Clone, Debug)]
@@ -24,12 +23,11 @@ pub(crate) struct OpenFile {
     pub(crate) name: FileName,
     /// The same file through the page cache, once something was written so.
     cached: OnceCell<OwnedFd>,
-    pub(crate) writes: WriteGate,
 }
 
 impl OpenFile {
     pub(crate) fn new(direct: DirectFile, name: FileName) -> OpenFile {
-        OpenFile { direct: Some(direct), name, cached: OnceCell::new(), writes: WriteGate::default() }
+        OpenFile { direct: Some(direct), name, cached: OnceCell::new() }
     }
 
     /// The same file through the page cache.

@@ -18,7 +18,6 @@
 //! | `transfers` | reads, writes and flushes on either kind of ring |
 //! | `page_cache` | buffered reads that use idle CPU time |
 //! | `write_back` | detects when the kernel throttles buffered writes |
-//! | `write_gate` | prevents concurrent direct and buffered writes to a file |
 //! | `in_place` | finds the part of a file whose overwrites become durable with any flush of the device |
 //! | `disk` | [`RingDisk`]: implements `engine::io::Disk` |
 //! | [`clock`] | the process's monotonic clock |
@@ -34,7 +33,7 @@
 //!   has finished with it, even if the requesting future is dropped.
 //! - Every operation has a deadline. After it the caller gets an error, and the operation continues in the
 //!   background.
-//! - Buffered writes are the only calls that may block an executor's thread. They are suspended when `write_back`
+//! - Buffered writes are the only calls that may block an executor's thread. They move to other threads when `write_back`
 //!   detects blocking.
 
 pub mod clock;
@@ -64,7 +63,6 @@ mod ring;
 mod transfers;
 mod watchdog;
 mod write_back;
-mod write_gate;
 
 pub use chunk::{Buf, Chunk};
 pub use dir_watch::{DirCheck, DirWatch};

@@ -1,6 +1,6 @@
-//! Whether writes to the page cache wait for the disk: the system has too much that is not written yet.
+//! Detects when the kernel throttles writes to the page cache because too many pages are dirty.
 //!
-//! Such a write holds up its core. One slow write says little, for a machine's host takes the CPU away for as long.
+//! A throttled write blocks its core. One slow write proves little, because a hypervisor can take the CPU for as long.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use engine::base::Instant;
 /// A write that takes longer has waited for something.
 const SLOW: Duration = Duration::from_millis(5);
 
-/// Where slow writes take so long together within a [`PERIOD`], writes go past the cache for the next.
+/// Once slow writes add up to this within a [`PERIOD`], writes run on another thread for the next period.
 const WAITED_MAX: Duration = Duration::from_millis(100);
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ mod tests {
         Instant(0).after(Duration::from_millis(10_000 + ms))
     }
 
-    /// Whether the cache is left alone behind writes that began and took so long, ms.
+    /// Whether throttling is detected after writes with these start times and durations, in ms.
     fn rests(writes: impl IntoIterator<Item = (u64, u64)>) -> bool {
         let (write_back, mut end) = (WriteBack::default(), 0);
         for (began, took) in writes {

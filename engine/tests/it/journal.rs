@@ -230,7 +230,7 @@ fn extent_frame(position: u64, value_bytes: usize) -> (Vec<u8>, Vec<u8>, Vec<u8>
     let mut whole = batch(value_bytes);
     BatchHeader::peek_mut(&mut whole).expect("a header").stamp(place.base_offset, place.leader_epoch);
     let mut builder = FrameBuilder::new();
-    builder.push_extent(1, &place, &batch(value_bytes), 0, memory).expect("memory");
+    builder.push_extent(1, &place, &batch(value_bytes), memory).expect("memory");
     let sealed = builder.seal(9, 17, 16, Vec::new());
     assert!(sealed.needs_flush);
     assert_eq!(sealed.entries[0].stored, BatchStorage::Extent(0));
@@ -263,31 +263,6 @@ proptest! {
         prop_assert_eq!([extent.head, &middle[..], extent.tail].concat(), whole);
         prop_assert!(extent.matches_middle(&middle));
         prop_assert!(frame.len() <= 4 * BLOCK, "the middle is not in the frame");
-    }
-
-    #[test]
-    fn batches_that_follow_each_other_are_one_extent_with_their_seams(
-        start in prop_oneof![Just(0), 0usize..20_000],
-        values in prop::collection::vec(8_200usize..90_000, 2..9),
-        share in 0usize..600_000,
-    ) {
-        let (mut builder, mut segment) = (FrameBuilder::new(), vec![0; start]);
-        for (offset, value) in (0..).zip(values) {
-            let place = BatchPlacement { position: segment.len() as u64, ..place(offset) };
-            let mut bytes = batch(value);
-            for slot in 0..2 {
-                builder.push_extent(slot, &place, &bytes, share, memory).expect("memory");
-            }
-            BatchHeader::peek_mut(&mut bytes).expect("a header").stamp(place.base_offset, place.leader_epoch);
-            segment.extend(bytes);
-        }
-        let sealed = builder.seal(9, 17, 16, Vec::new());
-        prop_assert_eq!(sealed.extents.len(), 2);
-        for extent in &sealed.extents {
-            let parts: Vec<&[u8]> = extent.buffers.iter().map(|(buffer, bytes)| &buffer[..*bytes]).collect();
-            prop_assert!(parts.iter().all(|part| !part.is_empty() && part.len().is_multiple_of(BLOCK)));
-            prop_assert!(parts.concat() == segment[start.next_multiple_of(BLOCK)..segment.len() / BLOCK * BLOCK]);
-        }
     }
 
     #[test]
@@ -324,7 +299,7 @@ fn an_extent_without_memory_changes_nothing() {
         left -= 1;
         if left >= 0 { memory(bytes) } else { None }
     };
-    assert_eq!(builder.push_extent(0, &place(1), &batch(600_000), 0, &mut take), Err(NoMemory));
+    assert_eq!(builder.push_extent(0, &place(1), &batch(600_000), &mut take), Err(NoMemory));
     assert_eq!(builder.bytes(), before);
     assert!(builder.seal(1, 1, 0, Vec::new()).extents.is_empty());
 }

@@ -188,3 +188,11 @@ fn a_fetch_between_the_high_watermark_and_the_log_end_is_in_range() {
         cluster.fetch(0, FETCH_VERSION, 0, 1).error == ErrorCode::None
     });
 }
+
+#[test]
+fn a_coordinator_flushes_the_relaxed_records_of_a_transaction() {
+    holds_only_without(
+        Bug::DecideBeforeRelaxedFlush,
+        crate::lanes::committed_transactions_survive_a_power_loss,
+    );
+}

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use engine::base::{NodeId, Offset};
+use engine::journal::FILE_HEADER_BYTES;
 use wire::ErrorCode;
 use wire::create_topics::{Topic, TopicConfig};
 
@@ -184,7 +185,7 @@ fn followers_are_sent_records_from_where_they_lie() {
     assert!(lent + copied > 2 * 20 * 16_000 && copied < lent / 50, "{lent} bytes were lent, {copied} copied");
 }
 
-/// What readers see was flushed once a second, and frames go past the page cache for ten seconds behind a flush.
+/// The high watermark entries must use the relaxed lane too.
 #[test]
 fn replicas_of_a_relaxed_topic_flush_nothing_and_write_to_the_page_cache() {
     const RECORDS: i64 = 12;
@@ -209,6 +210,10 @@ fn replicas_of_a_relaxed_topic_flush_nothing_and_write_to_the_page_cache() {
     for (machine, before) in before.into_iter().enumerate() {
         let (flushes, bytes, cached) = done(machine);
         assert!(bytes > before.1, "machine {machine} has written nothing");
-        assert_eq!((flushes, cached - before.2), (before.0, bytes - before.1), "machine {machine}");
+        assert_eq!(
+            (flushes, cached - before.2),
+            (before.0, FILE_HEADER_BYTES + bytes - before.1),
+            "machine {machine}"
+        );
     }
 }

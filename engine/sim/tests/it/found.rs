@@ -310,7 +310,7 @@ fn a_scrub_takes_no_segment_below_the_log_start_for_damage() {
 #[test]
 fn a_journal_that_moves_vouches_for_nothing_that_was_not_flushed() {
     let relaxed = PartitionKey { index: 1, ..key(0) };
-    let hosted = [(key(0), 1), (relaxed, 1_000)].map(|(key, flush_messages)| HostedPartition {
+    let hosted = [(key(0), 2), (relaxed, 1_000)].map(|(key, flush_messages)| HostedPartition {
         topic_name: "test".to_owned(),
         key,
         core: CoreId(0),
@@ -336,7 +336,7 @@ fn a_journal_that_moves_vouches_for_nothing_that_was_not_flushed() {
             });
             storage::produce(&inner, &shard, relaxed, &batch(1_000, 600)).await;
             inner.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Flush]));
-            let appended = shard.append(inner.now(), key(0), &batch(1_000, 600)).expect("room");
+            let appended = shard.append(inner.now(), key(0), &storage::pair(1)).expect("room");
             while shard.stats().journals_failed == 0 {
                 inner.sleep(Duration::from_millis(1)).await;
             }
@@ -352,7 +352,7 @@ fn a_journal_that_moves_vouches_for_nothing_that_was_not_flushed() {
         });
         assert_eq!(recovered.report.frames_corrupt, 0, "seed {seed}: nothing was damaged");
         assert_eq!(recovered.report.partitions_quarantined, [], "seed {seed}");
-        assert_eq!(recovered.end_of(key(0)), Some(Offset(1)), "seed {seed}");
+        assert_eq!(recovered.end_of(key(0)), Some(Offset(2)), "seed {seed}");
     }
 }
 

@@ -146,13 +146,14 @@ fn behind_a_damaged_frame_the_log_ends_where_it_would_without_the_damage() {
         let world = World::new(seed);
         world.run(|inner| async move {
             let shard = open(&inner, Cleanup::Delete).await;
-            append(&inner, &shard, durable(), 600).await;
+            shard.update(durable(), TopicSettings { flush_messages: 2, ..TopicSettings::default() });
+            produce(&inner, &shard, durable(), &storage::pair(1)).await;
             for _ in 0..4 {
                 append(&inner, &shard, relaxed(), 600).await;
             }
         });
         world.crash();
-        assert!(world.harm("cores/0/journal-00000000", 1, PageCorruption::Bit));
+        assert!(world.harm("cores/0/journal-relaxed-00000000", 1, PageCorruption::Bit));
         let report = recovered(&world).expect("recovery").report;
         assert!(!report.partitions_quarantined.contains(&relaxed()), "seed {seed}: {report:?}");
     }
@@ -435,7 +436,7 @@ fn a_clean_stop_with_a_partition_that_cannot_be_written_ends() {
         let mut acknowledged = 0;
         while let Ok(appended) = shard.append(world.now(), durable(), &batch(6_000)) {
             world.pass(Duration::from_millis(200));
-            assert!(shard.durable() >= appended.ticket, "{ends:?}: there is room in the journal");
+            assert!(shard.durable().covers(appended.ticket), "{ends:?}: there is room in the journal");
             acknowledged += 1;
         }
         // The stop waits for this one.
@@ -470,7 +471,7 @@ fn a_clean_stop_ends_where_the_journal_is_full_and_no_segment_can_be_written() {
                 .append_for(AppendPurpose::Commit, world.now(), numbered(index).key, &batch(6_000))
                 .expect("room");
             world.pass(Duration::from_millis(200));
-            if shard.durable() < appended.ticket {
+            if !shard.durable().covers(appended.ticket) {
                 break;
             }
             acknowledged.push(numbered(index));

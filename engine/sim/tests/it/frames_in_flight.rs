@@ -11,7 +11,7 @@ use engine::partition::HostedPartition;
 use engine::shard::{AppendError, DeleteRecords, Offline, RecoveryReport, Shard, ShardSettings, Ticket};
 use sim::{PageCorruption, SimDisk, World, recover};
 
-use crate::storage::{self, batch, fills, journals, key, on_core};
+use crate::storage::{self, batch, fills, journals, key, on_core, pair};
 
 const SEEDS: u64 = 120;
 const POOL: usize = 8 << 20;
@@ -20,12 +20,14 @@ const JOURNAL: u64 = 128 * 1024;
 /// The partition of a durable topic, and that of a relaxed one.
 const DURABLE: i32 = 0;
 const RELAXED: i32 = 1;
+/// A relaxed partition whose batches each reach `flush.messages`.
+const FLUSHED: i32 = 2;
 
 fn hosted() -> Vec<HostedPartition> {
     let part = |index, flush_messages| {
         on_core(0, key(index), &TopicSettings { flush_messages, ..TopicSettings::default() })
     };
-    vec![part(DURABLE, 1), part(RELAXED, u64::MAX)]
+    vec![part(DURABLE, 1), part(RELAXED, u64::MAX), part(FLUSHED, 2)]
 }
 
 /// A shard whose frames never wait for each other.
@@ -36,17 +38,19 @@ async fn open(world: &World) -> (Shard<SimDisk>, RecoveryReport) {
 
 /// Appends and lets the commit take it: what comes next goes into another frame.
 async fn put(world: &World, shard: &Shard<SimDisk>, index: i32, fill: u8) -> Ticket {
-    let appended = shard.append(world.now(), key(index), &batch(fill, 5000)).expect("room");
+    let batch = if index == FLUSHED { pair(fill) } else { batch(fill, 5000) };
+    let appended = shard.append(world.now(), key(index), &batch).expect("room");
     world.sleep(Duration::from_nanos(1)).await;
     appended.ticket
 }
 
-/// Cuts the power and recovers.
+/// Cuts the power and recovers. Returns the batches that were flushed on append, the other ones, and the report.
 fn after_crash(world: &World) -> (Vec<u8>, Vec<u8>, RecoveryReport) {
     world.crash();
     let (durable, relaxed, report) = world.run(|w| async move {
         let (shard, report) = open(&w).await;
-        (fills(&shard, key(DURABLE)).await, fills(&shard, key(RELAXED)).await, report)
+        let flushed = [fills(&shard, key(DURABLE)).await, fills(&shard, key(FLUSHED)).await].concat();
+        (flushed, fills(&shard, key(RELAXED)).await, report)
     });
     assert_eq!(
         (report.frames_corrupt, report.partitions_quarantined.len()),
@@ -64,42 +68,20 @@ fn report_of_start(world: &World) -> RecoveryReport {
     })
 }
 
-/// Lets a frame hang with `partitions` waiting for the writer, appends twice what lets the open frame leave early
-/// with few, and returns how many frames had left beside it after each.
-fn overlaps(partitions: i32) -> [u64; 2] {
-    const EARLY: usize = 64 * 1024;
-    let world = World::new(1);
-    world.run(|w| async move {
-        let settings = ShardSettings { frame_bytes_early: EARLY, ..ShardSettings::default() };
-        let disk = w.disk(4 * POOL);
-        let mut recovered = recover(&disk, &[], 1, w.now()).await.expect("recovery");
-        let shard = recovered.cores.remove(0).open(settings, w.now()).await.expect("open");
-        for index in 0..partitions {
-            shard.create(HostedPartition { key: key(index), ..hosted().remove(0) });
-        }
-        w.run_shard(&shard);
-        for index in 0..partitions {
-            let ticket = put(&w, &shard, index, 1).await;
-            shard.until_durable(ticket).await.expect("online");
-        }
-        let hangs = w.counters().ops + 1;
-        w.faults(|f| f.stall_at = [hangs].into());
-        put(&w, &shard, 0, 2).await;
-        let before = shard.stats().commits_overlapped;
-        let mut left = [0; 2];
-        for beside in &mut left {
-            shard.append(w.now(), key(0), &batch(3, EARLY)).expect("room");
-            w.sleep(Duration::from_nanos(1)).await;
-            *beside = shard.stats().commits_overlapped - before;
-        }
-        left
-    })
-}
-
 #[test]
-fn a_frame_leaves_early_and_later_when_many_partitions_wait_for_the_writer() {
-    assert_eq!(overlaps(32)[0], 1);
-    assert_eq!(overlaps(33), [0, 1]);
+fn a_second_frame_starts_once_it_is_large_enough() {
+    const EARLY: usize = 64 * 1024;
+    World::new(1).run(async |w| {
+        let settings = ShardSettings { frame_bytes_early: EARLY, ..ShardSettings::default() };
+        let (shard, _) = storage::open(&w, POOL, &hosted(), settings).await;
+        storage::produce(&w, &shard, key(DURABLE), &batch(1, 100)).await;
+        put(&w, &shard, DURABLE, 2).await;
+        for overlapped in [0, 1] {
+            shard.append(w.now(), key(DURABLE), &batch(3, EARLY / 2)).expect("room");
+            w.sleep(Duration::from_nanos(1)).await;
+            assert_eq!(shard.stats().commits_overlapped, overlapped);
+        }
+    });
 }
 
 #[test]
@@ -153,7 +135,7 @@ fn a_failed_write_or_flush_moves_what_is_in_flight_to_another_file() {
 }
 
 #[test]
-fn a_durable_frame_makes_the_relaxed_frames_before_it_durable() {
+fn a_flushed_frame_makes_the_relaxed_frames_before_it_durable() {
     let mut behind = 0;
     for seed in 0..SEEDS {
         let world = World::new(seed);
@@ -161,8 +143,8 @@ fn a_durable_frame_makes_the_relaxed_frames_before_it_durable() {
             let (shard, _) = open(&w).await;
             let written = put(&w, &shard, RELAXED, 1).await;
             shard.until_durable(written).await.expect("written");
-            put(&w, &shard, RELAXED, 2).await;
-            let durable = put(&w, &shard, DURABLE, 3).await;
+            storage::produce(&w, &shard, key(RELAXED), &batch(2, 5000)).await;
+            let durable = put(&w, &shard, FLUSHED, 3).await;
             put(&w, &shard, RELAXED, 4).await;
             shard.until_durable(durable).await.expect("online");
         });
@@ -183,7 +165,7 @@ fn a_failed_flush_over_relaxed_frames_acknowledges_nothing_behind_it() {
             let relaxed = put(&w, &shard, RELAXED, 1).await;
             shard.until_durable(relaxed).await.expect("written");
             w.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Flush]));
-            let (second, third) = (put(&w, &shard, DURABLE, 2).await, put(&w, &shard, RELAXED, 3).await);
+            let (second, third) = (put(&w, &shard, FLUSHED, 2).await, put(&w, &shard, RELAXED, 3).await);
             assert_eq!(shard.until_durable(second).await, Err(Offline));
             assert_eq!(shard.until_durable(third).await, Err(Offline));
             w.faults(|f| f.eio_ppm = 0);
@@ -206,7 +188,7 @@ fn relaxed_frames_that_a_failed_file_held_end_their_log_and_are_no_damage() {
         world.run(|w| async move {
             let (shard, _) = open(&w).await;
             put(&w, &shard, RELAXED, 1).await;
-            let flushed = put(&w, &shard, DURABLE, 2).await;
+            let flushed = put(&w, &shard, FLUSHED, 2).await;
             shard.until_durable(flushed).await.expect("online");
             for fill in [3, 4] {
                 let written = put(&w, &shard, RELAXED, fill).await;
@@ -214,12 +196,12 @@ fn relaxed_frames_that_a_failed_file_held_end_their_log_and_are_no_damage() {
             }
             let fails = w.counters().ops + failing;
             w.faults(|f| f.eio_at = [fails].into());
-            let moved = put(&w, &shard, DURABLE, 5).await;
+            let moved = put(&w, &shard, FLUSHED, 5).await;
             shard.until_durable(moved).await.expect("another file took it");
             assert_eq!(shard.stats().journals_failed, 1);
             // In the other file, and there to stay, but behind what may be gone.
             put(&w, &shard, RELAXED, 6).await;
-            let last = put(&w, &shard, DURABLE, 7).await;
+            let last = put(&w, &shard, FLUSHED, 7).await;
             shard.until_durable(last).await.expect("online");
         });
         let (durable, relaxed, report) = after_crash(&world);
@@ -338,7 +320,8 @@ fn frames_that_a_start_found_void_are_no_damage_without_the_newer_checkpoint() {
                 let (shard, report) = open(&w).await;
                 let last = put(&w, &shard, DURABLE, 4).await;
                 shard.until_durable(last).await.expect("online");
-                (fills(&shard, key(DURABLE)).await, report.torn)
+                let flushed = [fills(&shard, key(DURABLE)).await, fills(&shard, key(FLUSHED)).await].concat();
+                (flushed, report.torn)
             });
             if acknowledged.contains(&2) || torn == by_checkpoint {
                 continue;
@@ -351,7 +334,8 @@ fn frames_that_a_start_found_void_are_no_damage_without_the_newer_checkpoint() {
             );
             let (left, report) = world.run(|w| async move {
                 let (shard, report) = open(&w).await;
-                (fills(&shard, key(DURABLE)).await, report)
+                let flushed = [fills(&shard, key(DURABLE)).await, fills(&shard, key(FLUSHED)).await].concat();
+                (flushed, report)
             });
             assert_eq!((report.frames_corrupt, report.partitions_quarantined), (0, vec![]), "{case}");
             assert_eq!(left, acknowledged, "{case}");

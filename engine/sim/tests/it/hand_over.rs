@@ -164,7 +164,7 @@ fn an_abandoned_move_does_not_quarantine_the_partition_at_restart() {
         w.faults(|f| f.flushes_late = Duration::ZERO);
         shards[1].host().abort_move_in(target);
         assert_eq!(shards[1].checkpointer().checkpoint_both().await, Ok(true));
-        assert!(shards[1].durable() < ticket, "the checkpoint must not cover the frame");
+        assert!(!shards[1].durable().covers(ticket), "the checkpoint must not cover the frame");
         shards[1].until_durable(ticket).await.expect("online");
     });
     world.crash();

@@ -8,10 +8,11 @@ use engine::journal::{FileHeader, FrameHeader};
 use engine::shard::{RecoveryError, Shard, ShardSettings};
 use sim::{Faults, PageCorruption, SimDisk, World};
 
-use crate::storage::{self, append, batch, fills, journals, key, on_core, produce};
+use crate::storage::{self, append, batch, fills, journals, key, on_core, pair, produce};
 
 const RELAXED: i32 = 0;
-const DURABLE: i32 = 1;
+/// Each of its batches reaches `flush.messages`.
+const FLUSHED: i32 = 1;
 
 /// Frames of one block that fill a journal file.
 const FRAMES: u8 = 63;
@@ -20,9 +21,9 @@ const SLOW: Duration = Duration::from_secs(10);
 
 /// A start that finds no damage.
 async fn start(world: &World) -> Result<Shard<SimDisk>, RecoveryError> {
-    let durable = TopicSettings { retention_ms: None, ..TopicSettings::default() };
-    let relaxed = TopicSettings { flush_messages: u64::MAX, ..durable.clone() };
-    let hosted = [on_core(0, key(RELAXED), &relaxed), on_core(0, key(DURABLE), &durable)];
+    let flushed = TopicSettings { flush_messages: 2, retention_ms: None, ..TopicSettings::default() };
+    let relaxed = TopicSettings { flush_messages: u64::MAX, ..flushed.clone() };
+    let hosted = [on_core(0, key(RELAXED), &relaxed), on_core(0, key(FLUSHED), &flushed)];
     let settings = ShardSettings { journal_files: 2, ..journals((u64::from(FRAMES) + 1) * BLOCK as u64) };
     let (shard, report) = storage::start(world, 8 << 20, &hosted, settings).await?;
     assert_eq!((report.frames_corrupt, report.partitions_quarantined.len()), (0, 0));
@@ -77,14 +78,14 @@ fn relaxed_frames_go_on_beside_its_flush_and_outlive_the_process() {
 }
 
 #[test]
-fn a_durable_record_waits_for_it() {
+fn a_flushed_batch_waits_for_it() {
     World::new(1).run(async |w| {
         let shard = behind_a_late_header(&w).await;
-        let ticket = append(&w, &shard, key(DURABLE), &batch(1, 100)).await;
+        let ticket = append(&w, &shard, key(FLUSHED), &pair(1)).await;
         w.sleep(SLOW / 2).await;
-        assert!(shard.durable() < ticket);
+        assert!(!shard.durable().covers(ticket));
         w.sleep(SLOW).await;
-        assert!(shard.durable() >= ticket);
+        assert!(shard.durable().covers(ticket));
     });
 }
 
@@ -118,11 +119,12 @@ fn where_its_flush_fails_the_journal_goes_on_in_another_file() {
             send(&w, &shard, FRAMES..FRAMES + 1).await;
             w.sleep(Duration::from_secs(1)).await;
             w.faults(|f| *f = Faults::default());
-            produce(&w, &shard, key(DURABLE), &batch(7, 100)).await;
+            w.sleep(Duration::from_secs(2)).await;
+            produce(&w, &shard, key(FLUSHED), &pair(7)).await;
             assert_eq!(shard.stats().journals_failed, 1);
         });
         world.crash();
-        assert_eq!(world.run(async |w| fills(&open(&w).await, key(DURABLE)).await), [7], "seed {seed}");
+        assert_eq!(world.run(async |w| fills(&open(&w).await, key(FLUSHED)).await), [7], "seed {seed}");
     }
 }
 
@@ -135,13 +137,13 @@ fn it_is_not_late_over_one_that_is_damaged() {
         world.kill();
         world.run(async |w| drop(open(&w).await));
         world.crash();
-        assert!(world.harm("cores/0/journal-00000001", 0, PageCorruption::Astray));
+        assert!(world.harm("cores/0/journal-relaxed-00000001", 0, PageCorruption::Astray));
         world.run(async |w| {
             let shard = at_the_end_of_a_file(&w).await;
             w.faults(|f| f.flushes_late = SLOW);
             let ticket = append(&w, &shard, key(RELAXED), &batch(1, 3000)).await;
             w.sleep(SLOW / 2).await;
-            assert!(shard.durable() < ticket);
+            assert!(!shard.durable().covers(ticket));
             w.faults(|f| f.flushes_late = Duration::ZERO);
         });
         world.crash();
@@ -158,7 +160,7 @@ fn the_older_checkpoint_does_not_build_on_a_file_that_was_used_again_behind_a_lo
         world.run(async move |w| {
             let shard = open(&w).await;
             for _ in 1..files * u64::from(FRAMES) {
-                produce(&w, &shard, key(DURABLE), &batch(7, 100)).await;
+                produce(&w, &shard, key(FLUSHED), &pair(7)).await;
             }
             send(&w, &shard, 0..1).await;
             w.sleep(Duration::from_secs(1)).await;
@@ -168,7 +170,7 @@ fn the_older_checkpoint_does_not_build_on_a_file_that_was_used_again_behind_a_lo
         });
         world.crash();
         assert!(world.harm(&format!("cores/0/checkpoint-{}", seed % 2), 0, PageCorruption::Unreadable));
-        match world.run(async |w| Ok(fills(&start(&w).await?, key(DURABLE)).await.len() as u64)) {
+        match world.run(async |w| Ok(fills(&start(&w).await?, key(FLUSHED)).await.len() as u64)) {
             Ok(kept) => assert_eq!(kept, files * u64::from(FRAMES) - 1, "seed {seed}"),
             Err(RecoveryError::JournalGap { .. }) => refused += 1,
             Err(error) => panic!("seed {seed}: {error}"),

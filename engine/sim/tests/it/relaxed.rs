@@ -5,15 +5,14 @@ use std::time::Duration;
 use engine::config::TopicSettings;
 use engine::io::BLOCK;
 use engine::partition::HostedPartition;
-use engine::shard::{AppendError, Shard, ShardSettings};
+use engine::shard::{AppendError, Shard};
 use sim::{Counters, SimDisk, World};
 
-use crate::storage::{self, append, batch, fills, journals, key, open, produce};
+use crate::storage::{self, batch, fills, journals, key, open, produce};
 
 const POOL: usize = 8 << 20;
 const JOURNAL: u64 = 1 << 20;
 
-/// A frame with one of these is a long one.
 const BATCH: usize = 100_000;
 
 fn hosted(partitions: i32) -> Vec<HostedPartition> {
@@ -23,8 +22,8 @@ fn hosted(partitions: i32) -> Vec<HostedPartition> {
     storage::hosted(partitions, &settings)
 }
 
-async fn start(world: &World, partitions: i32, dirty_bytes_max: u64) -> Shard<SimDisk> {
-    let settings = ShardSettings { dirty_bytes_max, ..journals(JOURNAL) };
+async fn start(world: &World, partitions: i32) -> Shard<SimDisk> {
+    let settings = journals(JOURNAL);
     let (shard, report) = open(world, POOL, &hosted(partitions), settings).await;
     assert_eq!((report.frames_corrupt, report.partitions_quarantined.len()), (0, 0));
     shard
@@ -44,7 +43,7 @@ async fn load(world: &World, shard: &Shard<SimDisk>, partitions: i32, batches: u
 /// How many batches each partition has after a start: they are the first that it was sent.
 fn kept(world: &World, partitions: i32) -> Vec<u8> {
     world.run(|w| async move {
-        let (shard, mut kept) = (start(&w, partitions, u64::MAX).await, Vec::new());
+        let (shard, mut kept) = (start(&w, partitions).await, Vec::new());
         for index in 0..partitions {
             let fills = fills(&shard, key(index)).await;
             assert!(fills.iter().copied().eq(0..fills.len() as u8), "{fills:?}");
@@ -57,12 +56,12 @@ fn kept(world: &World, partitions: i32) -> Vec<u8> {
 fn written_once(seed: u64) -> World {
     let world = World::new(seed);
     world.run(|w| async move {
-        let shard = start(&w, 2, u64::MAX).await;
+        let shard = start(&w, 2).await;
         let (before, after) = load(&w, &shard, 2, 60).await;
         let stats = shard.stats();
         assert!(stats.checkpoints > 2 && stats.segments_rolled > 0, "{stats:?}");
-        // Ten frames fill a file, whose header may go their way too.
-        let frames = stats.journal_bytes..stats.journal_bytes + stats.commits.div_ceil(10) * BLOCK as u64;
+        // Ten frames fill a file, whose header is written twice if its flush is deferred.
+        let frames = stats.journal_bytes..stats.journal_bytes + 2 * stats.commits.div_ceil(10) * BLOCK as u64;
         let cached = after.bytes_written_cached - before.bytes_written_cached;
         assert!(frames.contains(&cached), "{cached} bytes, not {frames:?}");
         assert_eq!(
@@ -98,28 +97,10 @@ fn a_power_cut_takes_no_more_than_the_journal_holds() {
 }
 
 #[test]
-fn long_frames_go_to_the_disk_where_the_system_would_write_them_anyway() {
-    // Without room for the journal; with so many partitions that their checkpoint syncs the file system.
-    for (partitions, bytes, room) in [(2, BATCH, JOURNAL / 2), (100, 5000, u64::MAX)] {
-        World::new(1).run(|w| async move {
-            let shard = start(&w, partitions, room).await;
-            while shard.stats().checkpoints < 10 {
-                for index in 1..partitions {
-                    append(&w, &shard, key(index), &batch(1, bytes)).await;
-                }
-                produce(&w, &shard, key(0), &batch(1, bytes)).await;
-            }
-            let cached = w.counters().bytes_written_cached;
-            assert!(cached < shard.stats().journal_bytes / 3, "{partitions} partitions: {cached} bytes");
-        });
-    }
-}
-
-#[test]
 fn hundreds_of_files_are_flushed_together_however_much_the_journal_holds() {
     let syncs_of_all = |partitions: i32| {
         World::new(1).run(|w| async move {
-            let settings = ShardSettings { dirty_bytes_max: u64::MAX, ..journals(32 * JOURNAL) };
+            let settings = journals(32 * JOURNAL);
             let (shard, _) = open(&w, POOL, &hosted(partitions), settings).await;
             let (before, checkpoints) = (w.counters().syncs_of_all, shard.stats().checkpoints);
             while shard.stats().checkpoints == checkpoints {
@@ -136,7 +117,7 @@ fn hundreds_of_files_are_flushed_together_however_much_the_journal_holds() {
 fn producers_wait_while_the_disk_is_behind_and_go_on_with_it() {
     let world = World::new(3);
     let taken = world.run(|w| async move {
-        let shard = start(&w, 1, u64::MAX).await;
+        let shard = start(&w, 1).await;
         load(&w, &shard, 1, 40).await;
         w.faults(|f| f.flushes_late = Duration::from_secs(20));
         let mut taken = 40;

@@ -77,6 +77,15 @@ pub(crate) fn keyed(bytes: usize) -> Vec<u8> {
     builder.finish()
 }
 
+/// A batch of two records. With `flush.messages=2` it goes to the relaxed lane and flushes it.
+pub(crate) fn pair(fill: u8) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(Codec::None);
+    for _ in 0..2 {
+        builder.push(1_000, None, Some(&[fill; 300]), &[]);
+    }
+    builder.finish()
+}
+
 /// Appends as soon as there is room.
 pub(crate) async fn append(world: &World, shard: &Shard<SimDisk>, key: PartitionKey, batch: &[u8]) -> Ticket {
     append_at(world, shard, key, batch).await.0

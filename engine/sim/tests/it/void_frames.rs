@@ -30,7 +30,7 @@ fn kill_during_journal_switch(seed: u64, steps: u64, acknowledged: i64) -> World
             w.sleep(Duration::from_micros(50)).await;
         }
         w.faults(|f| (f.eio_ppm, f.eio_ops) = (1_000_000, vec![DiskOp::Flush]));
-        while shard.stats().journals_failed == 0 && shard.durable() < ticket {
+        while shard.stats().journals_failed == 0 && !shard.durable().covers(ticket) {
             w.sleep(Duration::from_micros(5)).await;
         }
         w.faults(|f| f.eio_ppm = 0);

@@ -48,8 +48,10 @@ impl<R: Runtime> Follower<R> {
                 continue;
             };
             let response = ReplicateResponse { request_id, partitions: Vec::with_capacity(partitions.len()) };
-            let (mut pending, mut deferred) =
-                (PendingReplicateResponse { response, ticket: None, leader_offsets: Vec::new() }, Vec::new());
+            let (mut pending, mut deferred) = (
+                PendingReplicateResponse { response, ticket: Ticket::default(), leader_offsets: Vec::new() },
+                Vec::new(),
+            );
             for request in partitions {
                 let is_closed = matches!(request.mode, ReplicateMode::ClosedSegment(_))
                     || self.shard.copier().is_copying(request.key);
@@ -101,7 +103,7 @@ impl<R: Runtime> Follower<R> {
         let work = self.context.begin_work();
         let (result, ticket) = self.append_from_leader(peer, request).await;
         let ReplicatePartition { key, attempt, log_start, high_watermark, .. } = *request;
-        pending.ticket = pending.ticket.max(ticket);
+        pending.ticket = pending.ticket.max(ticket.unwrap_or_default());
         pending.response.partitions.push(ReplicatePartitionResponse { key, attempt, result });
         // The high watermark and log start offset cannot pass the durable end, so they are applied after the flush.
         let lags = self
@@ -240,7 +242,7 @@ impl<R: Runtime> Follower<R> {
                 }
             };
             match outcome {
-                Ok((ticket, batch_end)) => (last, end) = (last.max(ticket), batch_end),
+                Ok((ticket, batch_end)) => (last, end) = (ticket.or(last), batch_end),
                 Err(error) => {
                     tracing::warn!(
                         topic = self.context.topic_name(key),
@@ -260,9 +262,10 @@ impl<R: Runtime> Follower<R> {
             _ if closed.is_some() && rest.is_empty() => (ReplicateResult::Appended(end), None),
             None if !request.records.is_empty() => REFUSED,
             // The response to a probe covers all earlier appends, so it must wait until they are durable.
-            None if ends.durable < end => {
-                (ReplicateResult::Appended(end), Some(self.shard.journal().last_ticket()))
-            }
+            None if ends.durable < end => (
+                ReplicateResult::Appended(end),
+                Some(self.shard.journal().last_ticket_in(self.shard.table().lane(key))),
+            ),
             last => (ReplicateResult::Appended(end), last),
         }
     }

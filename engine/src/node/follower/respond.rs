@@ -12,7 +12,7 @@ use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::peer::ProtocolVersions;
 use crate::replica::{ReplicateResponse, ReplicateResult};
-use crate::shard::DeleteRecords;
+use crate::shard::{DeleteRecords, Ticket};
 
 /// How long a response waits for a connection to the leader. By then the leader has timed out the request.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -23,19 +23,17 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 impl<R: Runtime> Follower<R> {
     /// Sends the response to a fully applied request, or queues it until its batches are durable.
     pub(super) fn respond_when_durable(self: &Rc<Self>, peer: PeerCore, pending: PendingReplicateResponse) {
-        if pending.ticket <= Some(self.shard.durable()) || planted(Bug::CountUnflushed) {
-            return self.finish_replicate_response(peer, pending);
+        let durable = if planted(Bug::CountUnflushed) { Ticket::MAX } else { self.shard.durable() };
+        let ready = self.pending_responses.borrow_mut().push(pending.ticket, (peer, pending), durable);
+        if let Some((peer, pending)) = ready {
+            self.finish_replicate_response(peer, pending);
         }
-        let mut queue = self.pending_responses.borrow_mut();
-        let at = queue.partition_point(|(_, other)| other.ticket <= pending.ticket);
-        queue.insert(at, (peer, pending));
     }
 
     /// Sends the queued replication responses whose batches have become durable.
     pub(in crate::node) fn send_durable_responses(self: &Rc<Self>) {
-        let durable = Some(self.shard.durable());
-        let next =
-            || self.pending_responses.borrow_mut().pop_front_if(|(_, pending)| pending.ticket <= durable);
+        let durable = self.shard.durable();
+        let next = || self.pending_responses.borrow_mut().pop(durable);
         while let Some((peer, pending)) = next() {
             self.finish_replicate_response(peer, pending);
         }

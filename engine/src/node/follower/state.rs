@@ -12,6 +12,7 @@ use crate::node::context::CoreContext;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
+use crate::node::sync::ticket_queue::TicketQueue;
 use crate::replica::{ReplicatePartition, ReplicateRequest, ReplicateResponse};
 use crate::shard::{Shard, Ticket};
 
@@ -23,8 +24,8 @@ pub(in crate::node) struct Follower<R: Runtime> {
     pub(super) replicas: Rc<ReplicaManager<R>>,
     pub(super) repair: Rc<ReplicaRepair<R>>,
     pub(super) inboxes: RefCell<BTreeMap<PeerCore, Rc<FollowerInbox>>>,
-    /// Responses that wait for a journal commit, sorted by ticket.
-    pub(super) pending_responses: RefCell<VecDeque<(PeerCore, PendingReplicateResponse)>>,
+    /// Responses that wait for a journal commit.
+    pub(super) pending_responses: RefCell<TicketQueue<(PeerCore, PendingReplicateResponse)>>,
     /// The leader's high watermark for each local follower whose log ends below it.
     pub(super) lagging: RefCell<FxHashMap<PartitionKey, Offset>>,
     /// The metadata index at which a wait for a newer leader epoch last timed out.
@@ -54,11 +55,7 @@ impl<R: Runtime> Follower<R> {
 
     /// Asserts the invariants.
     pub(in crate::node) fn check(&self) {
-        let responses = self.pending_responses.borrow();
-        assert!(
-            responses.iter().is_sorted_by_key(|(_, pending)| pending.ticket),
-            "pending responses are not sorted by ticket"
-        );
+        assert!(self.pending_responses.borrow().is_sorted(), "pending responses are not sorted by ticket");
     }
 
     /// Records the leader's high watermark for a local follower whose log ends at `end`, for lag reporting.
@@ -96,7 +93,7 @@ pub(super) struct FollowerInbox {
 pub(super) struct PendingReplicateResponse {
     pub(super) response: ReplicateResponse,
     /// The response is sent once this ticket is durable.
-    pub(super) ticket: Option<Ticket>,
+    pub(super) ticket: Ticket,
     pub(super) leader_offsets: Vec<LeaderOffsets>,
 }
 

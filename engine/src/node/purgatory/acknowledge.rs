@@ -8,6 +8,7 @@ use super::produce::{
 use super::state::Purgatory;
 use crate::base::{Instant, Offset, PartitionKey};
 use crate::io::Runtime;
+use crate::journal::Lane;
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
@@ -42,13 +43,8 @@ impl<R: Runtime> Purgatory<R> {
                 delayed
             }
             Acks::Leader => {
-                let mut queue = self.queue.borrow_mut();
-                if queue.is_empty() && self.shard.durable() >= waiting.ticket {
-                    Some((waiting, AckErrors::new()))
-                } else {
-                    queue.push_back(waiting);
-                    None
-                }
+                let ready = self.queue.borrow_mut().push(waiting.ticket, waiting, self.shard.durable());
+                ready.map(|waiting| (waiting, AckErrors::new()))
             }
         };
         match ready.map(|(waiting, errors)| (waiting.completion, errors)) {
@@ -106,16 +102,14 @@ impl<R: Runtime> Purgatory<R> {
     pub(in crate::node) fn complete_ready_produces(&self) -> bool {
         let durable = self.shard.durable();
         for _ in 0..BURST {
-            let mut queue = self.queue.borrow_mut();
-            let waits = queue.front().map(|front| front.ticket > durable);
-            if waits == Some(true) && self.shard.is_offline() {
-                let UnackedProduce { completion, .. } = queue.pop_front().expect("the queue is not empty");
-                drop(queue);
-                self.fail_produce_offline(completion);
-                continue;
+            let next = self.queue.borrow_mut().pop(durable);
+            if next.is_none() && self.shard.is_offline() {
+                let waiting = self.queue.borrow_mut().pop(Ticket::MAX);
+                if let Some(UnackedProduce { completion, .. }) = waiting {
+                    self.fail_produce_offline(completion);
+                    continue;
+                }
             }
-            let next = if waits == Some(false) { queue.pop_front() } else { None };
-            drop(queue);
             let next = next.map(|waiting| (waiting, AckErrors::new()));
             let next = next.or_else(|| self.watchers.borrow_mut().next_completed());
             let Some((UnackedProduce { ticket, appended_at, mut completion }, errors)) = next else {
@@ -135,20 +129,20 @@ impl<R: Runtime> Purgatory<R> {
 
     /// Counts one acknowledgement against the journal frame of `ticket`, and returns the frame's timestamps.
     fn count_frame_ack(&self, ticket: Ticket) -> Option<FrameTimes> {
-        let mut frame = self.frame.get().filter(|frame| frame.times.ticket == ticket.0);
+        let mut frame = self.frame.get().filter(|frame| frame.ticket == ticket);
         if frame.is_none() {
             let times = self.shard.journal().frame_times(ticket)?;
-            frame = Some(AckedFrame { times, acks: 0 });
+            frame = Some(AckedFrame { ticket, times, acks: 0 });
             self.record_frame_latency(frame);
         }
-        let AckedFrame { times, acks } = frame?;
-        self.frame.set(Some(AckedFrame { times, acks: acks + 1 }));
+        let AckedFrame { times, acks, .. } = frame?;
+        self.frame.set(Some(AckedFrame { ticket, times, acks: acks + 1 }));
         Some(times)
     }
 
     /// Records the current frame's write and flush latency once for each acknowledged request, then switches to `next`.
     fn record_frame_latency(&self, next: Option<AckedFrame>) {
-        if let Some(AckedFrame { times, acks }) = self.frame.replace(next) {
+        if let Some(AckedFrame { times, acks, .. }) = self.frame.replace(next) {
             self.context.clocks.record_many(Stage::ProduceJournal, times.written.since(times.sealed), acks);
             self.context.clocks.record_many(Stage::ProduceFlush, times.durable.since(times.written), acks);
             self.context.clocks.record_acks(acks);
@@ -157,14 +151,16 @@ impl<R: Runtime> Purgatory<R> {
 
     /// Records the sizes of the journal frames flushed since the last call.
     pub(in crate::node) fn record_flushed_frames(&self) {
-        let durable = self.shard.durable().0;
-        let last = self.last_counted_ticket.replace(durable).max(durable.saturating_sub(FRAMES_KEPT as u64));
-        for ticket in last + 1..=durable {
-            if let Some(times) =
-                self.shard.journal().frame_times(Ticket(ticket)).filter(|times| times.flushed)
-            {
-                self.context.clocks.record_flush(times.bytes);
-            }
+        let durable = self.shard.durable();
+        let counted = self.last_counted_ticket.replace(durable);
+        for lane in Lane::ALL {
+            let last = durable.sequence(lane);
+            let first = counted.sequence(lane).max(last.saturating_sub(FRAMES_KEPT as u64)) + 1;
+            let frames =
+                (first..=last).filter_map(|frame| self.shard.journal().frame_times(Ticket::new(lane, frame)));
+            frames
+                .filter(|times| times.flushed)
+                .for_each(|times| self.context.clocks.record_flush(times.bytes));
         }
     }
 

@@ -90,7 +90,7 @@ impl ProduceAppends {
 
     /// Records an appended batch whose result starts at byte `position` of the response.
     pub(crate) fn add(&mut self, key: PartitionKey, appended: &Appended, position: usize) {
-        self.ticket = self.ticket.max(Some(appended.ticket));
+        self.ticket = Some(self.ticket().max(appended.ticket));
         if self.acks != Acks::Leader {
             let Appended { end, leader_epoch: epoch, .. } = *appended;
             self.appended.push(AppendedPartition { key, end, epoch, position: position as u32 });
@@ -107,7 +107,7 @@ impl ProduceAppends {
         self.acks
     }
 
-    /// The ticket of the last journal frame that holds one of the batches.
+    /// The ticket that covers all the batches.
     pub(crate) fn ticket(&self) -> Ticket {
         self.ticket.unwrap_or_default()
     }
@@ -146,7 +146,7 @@ pub(crate) enum ProduceCompletion<R: Runtime> {
 
 /// A produce request that awaits acknowledgement.
 pub(crate) struct UnackedProduce<R: Runtime> {
-    /// The ticket of the last journal frame that holds one of the request's batches.
+    /// The ticket that covers all the request's batches.
     pub(super) ticket: Ticket,
     /// When the batches were appended.
     pub(super) appended_at: Instant,
@@ -156,6 +156,7 @@ pub(crate) struct UnackedProduce<R: Runtime> {
 /// The journal frame whose requests are being acknowledged, for latency metrics.
 #[derive(Clone, Copy)]
 pub(super) struct AckedFrame {
+    pub(super) ticket: Ticket,
     pub(super) times: FrameTimes,
     /// The number of the frame's requests acknowledged so far.
     pub(super) acks: u64,

@@ -1,19 +1,20 @@
 //! The state of the purgatory.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::rc::Rc;
 
 use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
 
 use super::delayed::WatchLists;
 use super::produce::{AckedFrame, UnackedProduce};
-use crate::base::Signal;
+use crate::base::{CoreId, Signal};
 use crate::io::Runtime;
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::context::CoreContext;
-use crate::shard::Shard;
+use crate::node::sync::ticket_queue::TicketQueue;
+use crate::shard::{Shard, Ticket};
 
 /// One core's delayed produce and fetch requests.
 pub struct Purgatory<R: Runtime> {
@@ -23,13 +24,12 @@ pub struct Purgatory<R: Runtime> {
     pub(super) watchers: RefCell<WatchLists<UnackedProduce<R>>>,
     /// Fetch requests that wait for data.
     pub(super) fetches: DelayedFetches,
-    /// The `acks=1` requests, which wait only for the local journal. Frames become durable in order, so a FIFO queue
-    /// suffices and a commit visits only the requests that it completes.
-    pub(super) queue: RefCell<VecDeque<UnackedProduce<R>>>,
+    /// The `acks=1` requests, which wait only for the local journal.
+    pub(super) queue: RefCell<TicketQueue<UnackedProduce<R>>>,
     pub(super) outboxes_to_flush: RefCell<Vec<Rc<Outbox<RecordBytes<R>>>>>,
     pub(super) frame: Cell<Option<AckedFrame>>,
     /// The ticket of the last frame recorded in the flush metrics.
-    pub(super) last_counted_ticket: Cell<u64>,
+    pub(super) last_counted_ticket: Cell<Ticket>,
 }
 
 impl<R: Runtime> Purgatory<R> {
@@ -57,11 +57,18 @@ impl<R: Runtime> Purgatory<R> {
     }
 }
 
+/// Wakes one delayed fetch, and records which cores reported a change.
+#[derive(Default)]
+pub(super) struct FetchWaker {
+    pub(super) signal: Signal,
+    pub(super) changed_cores: RefCell<SmallVec<[CoreId; 4]>>,
+}
+
 /// The delayed fetches that one core serves.
 #[derive(Default)]
 pub(super) struct DelayedFetches {
-    /// The wakeup signal of each fetch, by sequence number.
-    signals: RefCell<FxHashMap<u64, Rc<Signal>>>,
+    /// The waker of each fetch, by sequence number.
+    wakers: RefCell<FxHashMap<u64, Rc<FetchWaker>>>,
     /// The most recently assigned sequence number.
     last_sequence: Cell<u64>,
 }
@@ -69,25 +76,28 @@ pub(super) struct DelayedFetches {
 impl DelayedFetches {
     /// Wakes every delayed fetch.
     fn wake_all(&self) {
-        let all: Vec<Rc<Signal>> = self.signals.borrow().values().cloned().collect();
-        all.iter().for_each(|signal| signal.notify());
+        let all: Vec<Rc<FetchWaker>> = self.wakers.borrow().values().cloned().collect();
+        all.iter().for_each(|waker| waker.signal.notify());
     }
 
-    /// Registers a fetch and returns its sequence number and wakeup signal.
-    pub(super) fn register(&self) -> (u64, Rc<Signal>) {
-        let (sequence, signal) = (self.last_sequence.get() + 1, Rc::new(Signal::new()));
+    /// Registers a fetch and returns its sequence number and waker.
+    pub(super) fn register(&self) -> (u64, Rc<FetchWaker>) {
+        let (sequence, waker) = (self.last_sequence.get() + 1, Rc::<FetchWaker>::default());
         self.last_sequence.set(sequence);
-        self.signals.borrow_mut().insert(sequence, signal.clone());
-        (sequence, signal)
+        self.wakers.borrow_mut().insert(sequence, waker.clone());
+        (sequence, waker)
     }
 
     pub(super) fn unregister(&self, sequence: u64) {
-        self.signals.borrow_mut().remove(&sequence);
+        self.wakers.borrow_mut().remove(&sequence);
     }
 
-    /// Wakes a fetch if it is still registered.
-    pub(super) fn wake(&self, sequence: u64) {
-        let signal = self.signals.borrow().get(&sequence).cloned();
-        signal.iter().for_each(|signal| signal.notify());
+    /// Wakes a fetch, if it is still registered, because a partition on `core` has changed.
+    pub(super) fn wake(&self, sequence: u64, core: CoreId) {
+        let Some(waker) = self.wakers.borrow().get(&sequence).cloned() else { return };
+        if !waker.changed_cores.borrow().contains(&core) {
+            waker.changed_cores.borrow_mut().push(core);
+        }
+        waker.signal.notify();
     }
 }

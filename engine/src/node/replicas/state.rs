@@ -221,8 +221,16 @@ impl PartitionQueue {
         self.order.borrow().is_empty()
     }
 
-    pub(super) fn pop(&self) -> Option<PartitionKey> {
-        let key = self.order.borrow_mut().pop_front()?;
+    /// Removes the first partition that `accepts` returns true for. `skipped` counts the rejected partitions at the
+    /// front, which keep their places and are not examined again.
+    pub(super) fn pop(
+        &self,
+        skipped: &mut usize,
+        accepts: impl FnMut(PartitionKey) -> bool,
+    ) -> Option<PartitionKey> {
+        let mut order = self.order.borrow_mut();
+        *skipped += order.iter().skip(*skipped).copied().position(accepts)?;
+        let key = order.remove(*skipped)?;
         self.members.borrow_mut().remove(&key);
         Some(key)
     }

@@ -141,6 +141,8 @@ impl<R: Runtime> ReplicaManager<R> {
     /// Builds the next request from the partitions in `queue`.
     ///
     /// Stops before the request is likely to exceed [`PART_BYTES_MAX`], so that the receiver need not reassemble it.
+    /// All its partitions use the same journal lane. The follower responds to a request as a whole, so relaxed
+    /// partitions would otherwise wait for a flush.
     async fn build_replicate_request(
         &self,
         peer: PeerCore,
@@ -157,10 +159,14 @@ impl<R: Runtime> ReplicaManager<R> {
         );
         let sends_closed = std::ptr::eq(queue, &stream.catching_up)
             && self.peers.protocol_to(peer) >= ProtocolVersions::CLOSED_SEGMENTS;
-        let mut largest = 0;
+        let (mut largest, mut skipped, mut request_lane) = (0, 0, None);
+        let mut shares_lane = |key| {
+            let lane = self.shard.table().lane(key);
+            *request_lane.get_or_insert(lane) == lane
+        };
         while let Some(capacity) = PART_BYTES_MAX.checked_sub(request.bytes() + ENTRY_HEADER_BYTES_MAX)
             && capacity >= largest
-            && let Some(key) = queue.pop()
+            && let Some(key) = queue.pop(&mut skipped, &mut shares_lane)
         {
             let planned = |leader: &LeaderState| {
                 Some((leader.epoch(), leader.next_request(peer.0)?, leader.is_in_sync(peer.0)))

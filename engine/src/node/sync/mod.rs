@@ -5,7 +5,9 @@
 //! | `local_lock` | mutual exclusion between the tasks of one core |
 //! | `offload` | concurrency limits for work on worker threads |
 //! | `queue` | first-in, first-out order for waiting tasks |
+//! | `ticket_queue` | responses that wait for a journal commit |
 
 pub(crate) mod local_lock;
 pub(crate) mod offload;
 pub(crate) mod queue;
+pub(crate) mod ticket_queue;

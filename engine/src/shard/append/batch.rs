@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::state::{AppendState, Appender, LargeBatch};
 use crate::base::{LeaderEpoch, Now, Offset, PartitionKey, Site, Verification, buggify};
 use crate::io::{BLOCK, Disk, IO_BYTES_MAX, WRITER_SHARE};
-use crate::journal::{BatchPlacement, FRAME_BYTES_MAX};
+use crate::journal::{BatchPlacement, FRAME_BYTES_MAX, Lane};
 use crate::log::ProducerTable;
 use crate::log::producers::{ProducerError, SequenceVerdict};
 use crate::partition::assignment::Role;
@@ -160,12 +160,11 @@ impl<D: Disk> Appender<D> {
             let has_moved = table.has_moved(key);
             return Err(if has_moved { AppendError::Moved } else { AppendError::UnknownPartition });
         };
-        let appended = match is_large(batch, &self.env.disk)
-            && !self.try_evict_large_batch(&mut state, &mut table, self.journal.durable().0)
-        {
-            true => Err(AppendError::Backpressure),
-            false => self.append_to_frame(&mut state, &mut table, origin, now, slot, batch),
-        };
+        let appended =
+            match is_large(batch, &self.env.disk) && !self.try_evict_large_batch(&mut state, &mut table) {
+                true => Err(AppendError::Backpressure),
+                false => self.append_to_frame(&mut state, &mut table, origin, now, slot, batch),
+            };
         match appended {
             Ok((appended, wake_commit)) => {
                 drop(state);
@@ -200,34 +199,28 @@ impl<D: Disk> Appender<D> {
 
     /// Tries to evict the last batch allocated outside the pool, and returns whether another may be admitted. Readers
     /// may still hold the evicted batch's buffers. If the batch is not in its segment yet, this schedules the write.
-    /// `durable` is the sequence number of the last acknowledged frame; a batch in a later frame is not evicted.
-    fn try_evict_large_batch(
-        &self,
-        state: &mut AppendState,
-        table: &mut Partitions<D>,
-        durable: u64,
-    ) -> bool {
-        let Some(last) = state.large else { return true };
-        if last.sequence > durable {
+    fn try_evict_large_batch(&self, state: &mut AppendState, table: &mut Partitions<D>) -> bool {
+        let Some(last) = &mut state.large else { return true };
+        if !self.journal.durable().covers(last.ticket) {
             return false;
         }
+        let (slot, commit) = (last.slot, *last.commit.get_or_insert(self.journal.commits()));
         // An offline partition keeps its batch, but memory stays bounded because it accepts no further appends.
-        let evicted = table.partition(last.slot).is_none_or(|p| p.tail.evict(last.sequence) || p.offline);
+        let evicted = table.partition(slot).is_none_or(|p| p.tail.evict(commit) || p.offline);
         if evicted {
             state.large = None;
         } else {
-            self.buffer.mark_write_due(table, last.slot);
+            self.buffer.mark_write_due(table, slot);
         }
         evicted
     }
 
-    /// Evicts the last batch allocated outside the pool once it is older than [`LARGE_BATCH_CACHE_TIME`]. `durable` is
-    /// the sequence number of the last acknowledged frame.
-    pub(in crate::shard) fn expire_large_batch(&self, durable: u64, now: Now) {
+    /// Evicts the last batch allocated outside the pool once it is older than [`LARGE_BATCH_CACHE_TIME`].
+    pub(in crate::shard) fn expire_large_batch(&self, now: Now) {
         let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();
         if state.large.is_some_and(|last| now.mono.since(last.since) > LARGE_BATCH_CACHE_TIME) {
-            self.try_evict_large_batch(&mut state, &mut table, durable);
+            self.try_evict_large_batch(&mut state, &mut table);
         }
     }
 
@@ -245,10 +238,12 @@ impl<D: Disk> Appender<D> {
         let (settings, disk) = (self.env.settings(), &self.env.disk);
         let (large, reserve, wanted) =
             (is_large(batch, disk), reserved_pool_bytes(disk), required_pool_bytes(batch, disk));
+        let partition = table.partition(slot).expect("by_key contains only hosted partitions");
+        let lane = self.journal.enter_lane(partition).ok_or(AppendError::Backpressure)?;
         // A large batch may join a non-empty frame. Otherwise a steady stream of small batches would starve it.
         let frame_bytes = if large { FRAME_BYTES_MAX } else { FRAME_BYTES_TARGET };
-        let force_new_frame = !self.journal.frame().is_empty() && buggify(Site::FrameAlone);
-        if force_new_frame || !self.journal.frame().fits(batch.len(), frame_bytes) {
+        let force_new_frame = !self.journal.frame(lane).is_empty() && buggify(Site::FrameAlone);
+        if force_new_frame || !self.journal.frame(lane).fits(batch.len(), frame_bytes) {
             return Err(AppendError::Backpressure);
         }
         if !large && disk.pool_free() < wanted {
@@ -257,9 +252,9 @@ impl<D: Disk> Appender<D> {
         let header = BatchHeader::peek(batch).expect("a validated batch has a header");
         let too_many_transactions =
             matches!(origin, AppendOrigin::Local(..)) && table.exceeds_open_transaction_limit(slot, header);
-        let sequence = self.journal.sequence();
-        let open_is_empty = self.journal.frame().is_empty();
-        let bytes_before = self.journal.frame().bytes();
+        let sequence = self.journal.sequence(lane);
+        let open_is_empty = self.journal.frame(lane).is_empty();
+        let bytes_before = self.journal.frame(lane).bytes();
         let partition = table.partition(slot).expect("by_key contains only hosted partitions");
         if partition.offline || partition.quarantined {
             return Err(AppendError::Offline);
@@ -305,7 +300,7 @@ impl<D: Disk> Appender<D> {
             SequenceVerdict::Duplicate { base_offset, last_offset, append_time } => {
                 self.env.stats().duplicates += 1;
                 // The original may still be in flight, at the latest in the open frame.
-                let ticket = Ticket(if open_is_empty { sequence - 1 } else { sequence });
+                let ticket = self.journal.last_ticket_in(lane);
                 let original_timestamp = Some(append_time);
                 let end = last_offset.plus(1);
                 return Ok((
@@ -342,24 +337,24 @@ impl<D: Disk> Appender<D> {
             false => None,
         };
         let pushed = if extent {
-            self.journal.frame_mut().push_extent(
-                slot,
-                &place,
-                batch,
-                partition.commit_share.expected_bytes(),
-                take,
-            )
+            self.journal.frame_mut(lane).push_extent(slot, &place, batch, take)
         } else {
-            self.journal.frame_mut().push_batch(slot, &place, batch, flush, take)
+            self.journal.frame_mut(lane).push_batch(slot, &place, batch, flush, take)
         };
         if pushed.is_err() {
             return Err(AppendError::Backpressure);
         }
         self.space.record_admitted(batch.len() as u64);
-        self.env.stats().extents += u64::from(extent);
-        self.journal.count_extents(u32::from(extent));
+        if extent {
+            self.env.stats().extents += 1;
+            self.journal.count_extent();
+        }
+        if lane == Lane::Relaxed && header.attributes().is_transactional() {
+            self.journal.note_transactional(sequence);
+        }
+        let ticket = Ticket::new(lane, sequence);
         if large {
-            state.large = Some(LargeBatch { slot, sequence, since: now.mono });
+            state.large = Some(LargeBatch { slot, ticket, commit: None, since: now.mono });
         }
         let partition = table.partition(slot).expect("the partition is still hosted");
         let mut stamped = *header;
@@ -369,7 +364,7 @@ impl<D: Disk> Appender<D> {
         let new_producers = partition.producers.len().saturating_sub(known);
         let opened = partition.producers.open_len().saturating_sub(open);
         partition.log_end_frame = sequence;
-        partition.commit_share.add(sequence, batch.len() as u32);
+        partition.last_batch_bytes = batch.len() as u32;
         if partition.benefits_from_reuse(settings) {
             self.recycler.note_reuse_demand(partition.key);
         }
@@ -382,9 +377,9 @@ impl<D: Disk> Appender<D> {
             stats.records += u64::from(records);
             stats.bytes_in += batch.len() as u64;
         }
-        let ticket = Ticket(sequence);
-        let early = self.buffer.early_seal_bytes(settings.frame_bytes_early);
-        let wake_commit = open_is_empty || (bytes_before < early && self.journal.frame().bytes() >= early);
+        let early = settings.frame_bytes_early;
+        let wake_commit =
+            open_is_empty || (bytes_before < early && self.journal.frame(lane).bytes() >= early);
         let (base_offset, end) = (place.base_offset, place.last_offset.plus(1));
         Ok((
             Appended { base_offset, end, log_start, original_timestamp: None, ticket, leader_epoch },

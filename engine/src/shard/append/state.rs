@@ -11,6 +11,7 @@ use crate::shard::clock::state::ShardClock;
 use crate::shard::env::ShardEnv;
 use crate::shard::health::state::Health;
 use crate::shard::journal::state::Journal;
+use crate::shard::journal::ticket::Ticket;
 use crate::shard::recycler::state::FileRecycler;
 use crate::shard::space::state::SpaceMonitor;
 use crate::shard::table::state::PartitionTable;
@@ -19,7 +20,9 @@ use crate::shard::table::state::PartitionTable;
 #[derive(Clone, Copy)]
 pub(super) struct LargeBatch {
     pub(super) slot: u32,
-    pub(super) sequence: u64,
+    pub(super) ticket: Ticket,
+    /// A commit number at or after that of its frame, once the frame is acknowledged.
+    pub(super) commit: Option<u64>,
     pub(super) since: Instant,
 }
 
@@ -72,7 +75,8 @@ impl<D: Disk> Appender<D> {
     pub(in crate::shard) fn check(&self) {
         let state = self.state.borrow();
         assert!(
-            state.large.is_none_or(|batch| batch.sequence <= self.journal.sequence()),
+            self.health.is_closing()
+                || state.large.is_none_or(|batch| self.journal.last_ticket().covers(batch.ticket)),
             "a large batch is in a frame that does not exist yet"
         );
     }

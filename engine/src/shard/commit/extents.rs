@@ -1,4 +1,4 @@
-//! Extents: the whole blocks of a partition's batches in a commit, written directly to the segment. The journal frame
+//! Extents: the whole blocks of a large batch, written directly to the segment. The journal frame
 //! stores only a reference to them and the unaligned ends of each batch.
 //!
 //! An extent lies after everything that the segment writer can write before the batch is acknowledged, so no block has
@@ -6,7 +6,7 @@
 //! batch is journaled in full. A roll waits for the preceding batches, so a segment is never truncated or closed while
 //! an extent is in flight.
 //!
-//! | target blocks | minimum bytes per commit | made durable by |
+//! | target blocks | minimum bytes | made durable by |
 //! |---|---|---|
 //! | reused, and overwritten in place | [`ShardSettings::extent_bytes_min_reused`] | the frame's flush |
 //! | allocated but never written | [`ShardSettings::extent_bytes_min`] | a concurrent flush of the segment |
@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 
 use super::state::Committer;
 use crate::base::PartitionKey;
-use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
+use crate::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
 use crate::journal::{BatchPlacement, BlockSplit, Extent, ExtentView, FRAME_BYTES_MAX};
 use crate::log::names::SegmentFile;
 use crate::log::segments::BatchLocation;
@@ -32,20 +32,14 @@ use crate::shard::transfer::write_chunks;
 /// The number of attempts to read a block before an I/O error is reported.
 const READ_ATTEMPTS_MAX: u32 = 5;
 
-/// Batches smaller than this are not combined into extents. On average one block of each batch goes to the journal
-/// anyway, so they would save too little.
-/// Combining larger ones cuts write amplification from 2 to about 1.5. It costs about a fifth more p99 latency on
-/// new segments, and one block write per batch during recovery.
-const BATCH_BYTES_MIN: usize = 3 * BLOCK;
-
 impl<D: Disk> Partition<D> {
-    /// Whether the partition usually appends enough per commit to write extents into a reused segment file.
+    /// Whether the partition's last batch was large enough to be an extent in a reused segment file.
     pub(crate) fn benefits_from_reuse(&self, settings: &ShardSettings) -> bool {
-        self.commit_share.expected_bytes() >= settings.extent_bytes_min_reused && !self.settings.is_relaxed()
+        self.last_batch_bytes as usize >= settings.extent_bytes_min_reused && !self.settings.is_relaxed()
     }
 
-    /// Whether a batch at `place` is written as an extent. If the batch, or the partition's usual volume per commit, is
-    /// large enough, this also asks the segment writer to prepare segments for extents.
+    /// Whether a batch at `place` is written as an extent. If the batch is large enough,
+    /// this also asks the segment writer to prepare segments for extents.
     pub(crate) fn should_write_extent(
         &mut self,
         place: BatchLocation,
@@ -61,12 +55,7 @@ impl<D: Disk> Partition<D> {
             true => settings.extent_bytes_min_reused,
             false => settings.extent_bytes_min,
         };
-        let usual_bytes = if bytes < BATCH_BYTES_MIN {
-            0
-        } else {
-            self.commit_share.expected_bytes().saturating_sub(BLOCK)
-        };
-        if shape.middle == 0 || shape.middle.max(usual_bytes) < bytes_min || self.settings.is_relaxed() {
+        if shape.middle == 0 || shape.middle < bytes_min || self.settings.is_relaxed() {
             return false;
         }
         self.largest_extent_bytes = self.largest_extent_bytes.max(bytes as u32);

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use super::state::Committer;
 use crate::base::Instant;
-use crate::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName};
-use crate::journal::{BatchStorage, FILE_HEADER_BYTES, reframe};
+use crate::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX};
+use crate::journal::{FILE_HEADER_BYTES, Lane, reframe};
 use crate::shard::health::causes::OfflineCause;
-use crate::shard::journal::flight::{InFlightFrame, middle_slices};
+use crate::shard::journal::flight::InFlightFrame;
 use crate::shard::journal::frame_times::FrameTimes;
 
 /// The interval between attempts to find a writable journal file.
@@ -30,34 +30,36 @@ const RELOCATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 impl<D: Disk> Committer<D> {
     /// Sets an in-flight frame aside for rewriting. The worker that parks the last frame performs the failover.
     pub(super) async fn park(&self, flight: InFlightFrame<D>) {
-        self.state.borrow_mut().parked.push(flight);
+        let lane = flight.lane;
+        self.state.borrow_mut().parked[lane].push(InFlightFrame { location: None, ..flight });
         self.env.signals.committed.notify();
-        self.relocate_if_all_parked().await;
+        self.relocate_if_all_parked(lane).await;
     }
 
     /// Fails over to another journal file if all frames in flight are parked.
-    pub(super) async fn relocate_if_all_parked(&self) {
+    pub(super) async fn relocate_if_all_parked(&self, lane: Lane) {
         let all_parked = {
             let state = self.state.borrow();
-            state.parked.len() as u64 == self.journal.sequence() - 1 - self.journal.durable().0
+            state.parked[lane].len() as u64
+                == self.journal.sequence(lane) - 1 - self.journal.acknowledged(lane)
         };
         if all_parked && !self.health.has_lost_directory() {
-            self.relocate_journal().await;
+            self.relocate_journal(lane).await;
         }
     }
 
-    async fn relocate_journal(&self) {
-        let failed_file = { self.journal.fail_active_file() };
+    async fn relocate_journal(&self, lane: Lane) {
+        let failed_file = self.journal.fail_active_file(lane);
         let mut tries = 0_u64;
-        while let Err(error) = self.try_relocate_journal().await {
+        while let Err(error) = self.try_relocate_journal(lane).await {
             tries += 1;
             self.health.go_offline(OfflineCause::Journal, &error);
             // Never reuse a file after a timeout: the write may still complete and overwrite newer data.
             if error.fault == DiskFault::Timeout {
-                self.journal.discard_active_file();
+                self.journal.discard_active_file(lane);
                 self.journal.remove_failed_journals().await;
             } else {
-                self.journal.free_active_file();
+                self.journal.free_active_file(lane);
             }
             let retry_at = self.clock.now().mono.after(RELOCATE_RETRY_INTERVAL);
             loop {
@@ -71,9 +73,11 @@ impl<D: Disk> Committer<D> {
                 ticked.await;
             }
         }
-        self.journal.set_failed(false);
-        self.health.clear_offline_cause(OfflineCause::Journal);
-        let file = self.journal.active_file().map(|file| file.number);
+        self.journal.clear_failed(lane);
+        if !Lane::ALL.into_iter().any(|lane| self.journal.has_failed(lane)) {
+            self.health.clear_offline_cause(OfflineCause::Journal);
+        }
+        let file = self.journal.active_file(lane).map(|file| file.number);
         tracing::warn!(core = self.env.core.0, left = ?failed_file, file, tries, "journal writes resumed in another file");
         self.env.signals.committed.notify();
         self.env.signals.commit_wakeup.notify();
@@ -83,33 +87,35 @@ impl<D: Disk> Committer<D> {
         self.env.signals.writer_wakeup.notify();
     }
 
-    async fn try_relocate_journal(&self) -> DiskResult<()> {
+    async fn try_relocate_journal(&self, lane: Lane) -> DiskResult<()> {
         // Extents that reach their segments do not have to be copied into the journal.
-        self.rewrite_parked_extents().await;
-        let first = self.journal.durable().0 + 1;
+        self.rewrite_parked_extents(lane).await;
+        let first = self.journal.acknowledged(lane) + 1;
         let bytes = {
             let mut state = self.state.borrow_mut();
-            state.parked.sort_by_key(|flight| flight.sequence);
-            state.parked.iter().map(|flight| flight.reframed(1, 0).len()).sum()
+            state.parked[lane].sort_by_key(|flight| flight.sequence);
+            state.parked[lane].iter().map(|flight| flight.reframed(1, 0).len()).sum()
         };
-        let file = self.journal.fresh_journal(first, bytes).await?;
+        let file = self.journal.fresh_journal(lane, first, bytes).await?;
         let (frames, mut at) = {
             let state = self.state.borrow();
-            let mark = self.journal.flush_mark().min(first - 1);
-            let frames: Vec<(u64, Vec<u8>)> = state
-                .parked
+            let mark = self.journal.flush_mark(lane).min(first - 1);
+            let frames: Vec<(u64, Vec<u8>)> = state.parked[lane]
                 .iter()
-                .map(|flight| (flight.sequence, flight.reframed(self.journal.incarnation(), mark)))
+                .map(|flight| (flight.sequence, flight.reframed(self.journal.incarnation(lane), mark)))
                 .collect();
             (frames, FILE_HEADER_BYTES)
         };
         for (sequence, frame) in &frames {
-            let placed = self.journal.reserve(*sequence, frame.len());
+            let placed = self.journal.reserve(lane, *sequence, frame.len());
             assert!(
                 placed.is_some_and(|(_, position)| position == at),
                 "the new journal file must fit all parked frames"
             );
-            self.buffer.write_padded(&file, at, frame).await?;
+            match lane {
+                Lane::Durable => self.buffer.write_padded(&file, at, frame).await?,
+                Lane::Relaxed => self.write_cached(&file, at, frame).await?,
+            }
             at += frame.len() as u64;
         }
         self.env.disk.flush(&file).await?;
@@ -117,23 +123,33 @@ impl<D: Disk> Committer<D> {
             return Err(DiskError::found(DiskOp::Flush, FileName::core_dir(self.env.core)));
         }
         let durable = self.env.disk.now();
-        let parked = std::mem::take(&mut self.state.borrow_mut().parked);
+        let parked = std::mem::take(&mut self.state.borrow_mut().parked[lane]);
         for flight in parked {
             self.journal.acknowledge(&flight.times(durable, durable, true), flight);
         }
         Ok(())
     }
 
+    /// Writes a re-encoded frame through the page cache.
+    async fn write_cached(&self, file: &D::File, at: u64, frame: &[u8]) -> DiskResult<()> {
+        for (part, at) in frame.chunks(IO_BYTES_MAX).zip((at..).step_by(IO_BYTES_MAX)) {
+            let mut buffer = self.buffer.acquire_io_buffer(part.len()).await;
+            buffer[..part.len()].copy_from_slice(part);
+            self.env.disk.write_cached(file, at, self.env.disk.seal(buffer, part.len())).await?;
+        }
+        Ok(())
+    }
+
     /// Rewrites the parked frames' extents that have not failed yet. Batches of failed extents are journaled in full.
-    async fn rewrite_parked_extents(&self) {
+    async fn rewrite_parked_extents(&self, lane: Lane) {
         // No other task accesses the parked frames during failover.
-        let parked = std::mem::take(&mut self.state.borrow_mut().parked);
+        let parked = std::mem::take(&mut self.state.borrow_mut().parked[lane]);
         for flight in &parked {
             if let Err(error) = self.write_extents(&flight.extents, false).await {
                 tracing::error!(%error, "failed to write a batch directly to its segment; writing it to the journal instead");
             }
         }
-        self.state.borrow_mut().parked = parked;
+        self.state.borrow_mut().parked[lane] = parked;
     }
 }
 
@@ -142,15 +158,12 @@ impl<D: Disk> InFlightFrame<D> {
     fn reframed(&self, incarnation: u64, flush_mark: u64) -> Vec<u8> {
         let mut frame = Vec::with_capacity(self.bytes as usize);
         self.chunks.iter().for_each(|chunk| frame.extend_from_slice(chunk));
-        let extents = self.entries.iter().filter_map(|entry| match entry.stored {
-            BatchStorage::Extent(index) => Some((entry, &self.extents[index as usize])),
-            BatchStorage::Frame => None,
-        });
-        let extents: Vec<_> = extents.collect();
         reframe(&frame, incarnation, flush_mark.min(self.sequence - 1), |i| {
-            let (entry, blocks) = extents[i];
-            let middle = || middle_slices(entry, blocks).iter().flat_map(|s| s.iter().copied()).collect();
-            blocks.failed.get().then(middle)
+            let extent = &self.extents[i];
+            extent
+                .failed
+                .get()
+                .then(|| extent.chunks.iter().flat_map(|chunk| chunk.iter().copied()).collect())
         })
     }
 

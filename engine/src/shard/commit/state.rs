@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use crate::base::Signal;
 use crate::io::Disk;
+use crate::journal::PerLane;
 use crate::shard::buffer::state::WriteBuffer;
 use crate::shard::clock::state::ShardClock;
 use crate::shard::env::ShardEnv;
@@ -33,7 +34,7 @@ pub struct Committer<D: Disk> {
 /// The mutable state of the [`Committer`].
 pub(super) struct CommitState<D: Disk> {
     /// Frames that were in flight when the journal file failed.
-    pub(super) parked: Vec<InFlightFrame<D>>,
+    pub(super) parked: PerLane<Vec<InFlightFrame<D>>>,
     /// The slots of partitions with new batches for followers that are not yet durable locally.
     pub(super) replicable: Vec<u32>,
 }
@@ -69,13 +70,15 @@ impl<D: Disk> Committer<D> {
             self.has_replicas.get() || state.replicable.is_empty(),
             "batches were published without followers"
         );
-        let next = self.journal.sequence();
-        assert!(state.parked.iter().all(|frame| frame.sequence < next), "a parked frame must be sealed");
+        assert!(
+            state.parked.0.iter().flatten().all(|frame| frame.sequence < self.journal.sequence(frame.lane)),
+            "a parked frame must be sealed"
+        );
     }
 }
 
 impl<D: Disk> CommitState<D> {
     fn new() -> Self {
-        CommitState { parked: Vec::new(), replicable: Vec::new() }
+        CommitState { parked: PerLane::default(), replicable: Vec::new() }
     }
 }

@@ -1,11 +1,11 @@
 //! Acknowledges written frames in sequence order and makes their batches visible.
 
-use super::flight::{ExtentWrite, InFlightFrame, batch_slices};
+use super::flight::{InFlightFrame, batch_slices};
 use super::frame_times::FrameTimes;
-use super::state::{Journal, JournalState, Unflushed};
-use crate::base::{Now, Site, buggify};
+use super::state::Journal;
+use crate::base::{Site, buggify};
 use crate::io::Disk;
-use crate::journal::{BatchStorage, FrameEntry};
+use crate::journal::{BatchStorage, FrameEntry, JournalLocation, Lane};
 use crate::partition::tail::{TailBatch, TailBatchLayout};
 use crate::shard::table::state::Partitions;
 
@@ -14,13 +14,13 @@ const SPARE_LISTS: usize = 4;
 
 impl<D: Disk> Journal<D> {
     /// Waits until all frames up to `sequence` are acknowledged. Returns false if the journal file fails first.
-    pub(in crate::shard) async fn until_acknowledged(&self, sequence: u64) -> bool {
+    pub(in crate::shard) async fn until_acknowledged(&self, lane: Lane, sequence: u64) -> bool {
         loop {
             let wait = self.env.signals.committed.wait();
-            if self.journal_failed.get() {
+            if self.has_failed(lane) {
                 return false;
             }
-            if self.durable.get() >= sequence {
+            if self.acknowledged(lane) >= sequence {
                 return true;
             }
             wait.await;
@@ -29,43 +29,45 @@ impl<D: Disk> Journal<D> {
 
     /// Makes a durable frame's batches visible, then wakes the waiting tasks.
     pub(in crate::shard) fn acknowledge(&self, times: &FrameTimes, flight: InFlightFrame<D>) {
-        let InFlightFrame { chunks, extents: blocks, entries, .. } = flight;
-        let sequence = times.ticket;
+        let (lane, commit) = (flight.lane, self.commits.get() + 1);
+        self.commits.set(commit);
         {
-            let mut state = self.state.borrow_mut();
+            let mut state = self.state_mut(lane);
             let mut table = self.table.borrow_mut();
             let mut slots = self.buffer.spare_slots();
             let mut bytes = 0;
-            for entry in &entries {
-                if self.apply_durable_entry(&mut table, sequence, entry, &chunks, &blocks) {
+            for entry in &flight.entries {
+                if self.apply_durable_entry(&mut table, commit, entry, &flight) {
                     if slots.last() != Some(&entry.slot) {
                         slots.push(entry.slot);
                     }
                     bytes += entry.bytes as usize;
                 }
             }
-            self.buffer.add_frame(sequence, slots, bytes);
-            self.note_flush(&mut state, times, self.clock.now());
-            self.env.stats().commits += 1;
-            self.env.stats().journal_bytes += times.bytes;
+            self.buffer.add_frame(commit, slots, bytes);
+            if times.flushed {
+                state.flush_mark = flight.sequence;
+            }
+            self.count_commit(lane, times);
             state.recent.note(*times);
             state.sealed.pop_front();
-            self.durable.set(sequence);
+            self.lanes[lane].acknowledged.set(flight.sequence);
             self.buffer.evict_if_pool_low(&mut table, &self.env.disk);
             if buggify(Site::EvictTails) {
                 self.buffer.evict(&mut table, usize::MAX / 2, &self.env.disk);
             }
-            for entry in &entries {
+            for entry in &flight.entries {
                 table.note_change(entry.slot);
             }
             if state.spare_entries.len() < SPARE_LISTS {
-                let mut entries = entries;
+                let mut entries = flight.entries;
                 entries.clear();
                 state.spare_entries.push(entries);
             }
         }
         self.env.signals.committed.notify();
         self.env.signals.commit_wakeup.notify();
+        self.wake_lane_changes();
         if self.writer_is_due() {
             self.env.signals.writer_wakeup.notify();
         }
@@ -82,19 +84,18 @@ impl<D: Disk> Journal<D> {
     fn apply_durable_entry(
         &self,
         table: &mut Partitions<D>,
-        sequence: u64,
+        commit: u64,
         entry: &FrameEntry,
-        chunks: &[D::Chunk],
-        blocks: &[ExtentWrite<D>],
+        flight: &InFlightFrame<D>,
     ) -> bool {
         let Some(partition) = table.partition(entry.slot) else { return false };
         if entry.bytes == 0 {
             partition.offsets.raise_log_start(entry.base_offset);
             return false;
         }
-        let held = match entry.stored {
-            BatchStorage::Extent(index) => blocks[index as usize].placement(entry),
-            BatchStorage::Frame => TailBatchLayout::Whole,
+        let (layout, frame) = match entry.stored {
+            BatchStorage::Extent(index) => (flight.extents[index as usize].placement(), None),
+            BatchStorage::Frame => (TailBatchLayout::Whole, flight.location),
         };
         partition.on_durable(TailBatch {
             base_offset: entry.base_offset,
@@ -103,25 +104,29 @@ impl<D: Disk> Journal<D> {
             segment: entry.segment,
             position: entry.position as u32,
             bytes: entry.bytes,
-            sequence,
-            slices: batch_slices(entry, chunks, blocks),
-            layout: held,
+            sequence: commit,
+            slices: batch_slices(entry, &flight.chunks, &flight.extents),
+            layout,
+            source: frame
+                .map(|frame| JournalLocation { position: frame.position + u64::from(entry.start), ..frame }),
         });
         self.buffer.mark_dirty(table, entry.slot);
         true
     }
 
-    fn note_flush(&self, state: &mut JournalState<D>, times: &FrameTimes, now: Now) {
-        if times.flushed {
-            state.flush_mark = times.ticket;
-            state.flushed_at = Some(times.durable);
-            // The flush does not cover frames that were sealed after this one.
-            let sealed = state.unflushed.sealed;
-            state.unflushed = Unflushed { sealed, ..Default::default() };
-            self.env.stats().flushes += 1;
-        } else {
-            state.unflushed.bytes += times.bytes;
-            state.unflushed.since.get_or_insert(now);
+    fn count_commit(&self, lane: Lane, times: &FrameTimes) {
+        if lane == Lane::Durable {
+            self.buffer.record_commit(times.sealed, times.durable, times.bytes);
+        }
+        let mut stats = self.env.stats();
+        stats.commits += 1;
+        stats.journal_bytes += times.bytes;
+        match lane {
+            Lane::Durable => stats.flushes += 1,
+            Lane::Relaxed => {
+                stats.relaxed_commits += 1;
+                stats.relaxed_bytes += times.bytes;
+            }
         }
     }
 }

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use super::state::{Journal, JournalState};
+use futures_util::future::join;
+
+use super::state::{Journal, LaneState};
+use super::ticket::Ticket;
 use crate::base::{Instant, Site, buggify};
 use crate::io::{Disk, DiskError, IO_BYTES_MAX};
-use crate::journal::FILE_HEADER_BYTES;
+use crate::journal::{FILE_HEADER_BYTES, Lane, LanePosition};
 use crate::shard::health::causes::OfflineCause;
 
 /// The delay before retrying a failed journal file preallocation.
@@ -26,6 +29,10 @@ impl<D: Disk> Journal<D> {
 
     /// Preallocates additional journal files as they are needed, until the shard closes.
     pub(in crate::shard) async fn run_journal_preallocator(&self) {
+        join(self.preallocate(Lane::Durable), self.preallocate(Lane::Relaxed)).await;
+    }
+
+    async fn preallocate(&self, lane: Lane) {
         let mut not_before = Instant(0);
         loop {
             let wait = self.env.signals.writer_wakeup.wait();
@@ -34,12 +41,14 @@ impl<D: Disk> Journal<D> {
             }
             let now = self.clock.now().mono;
             if now >= not_before
-                && let Some(bytes) = self.needed_journal_bytes()
-                && let Err(error) = self.prepare_journal(bytes).await
+                && let Some(bytes) = self.needed_file_bytes(lane)
+                && let Err(error) = self.prepare_journal(lane, bytes).await
             {
                 tracing::warn!(core = self.env.core.0, %error, "failed to preallocate a journal file; checkpoints will be more frequent until a retry succeeds");
                 not_before = now.after(PREPARE_RETRY_INTERVAL);
-                if !self.state.borrow().frame_fits() {
+                if self.state(lane).is_blocked_by_hold() {
+                    self.health.go_offline(OfflineCause::Checkpoint, &error);
+                } else if !self.state(lane).frame_fits() {
                     self.go_offline_if_draining(&error);
                 }
             }
@@ -47,36 +56,97 @@ impl<D: Disk> Journal<D> {
         }
     }
 
-    /// The size of the journal file to preallocate, if one is needed: the journal is half full and may grow, or the
-    /// open frame is too large for every existing file.
+    /// The size of a journal file that is about to be preallocated, if any.
     pub(in crate::shard) fn needed_journal_bytes(&self) -> Option<u64> {
-        let state = self.state.borrow();
+        Lane::ALL.into_iter().find_map(|lane| self.needed_file_bytes(lane))
+    }
+
+    /// The size of the journal file to preallocate, if one is needed: the lane is half full and may grow, or the
+    /// open frame cannot use any existing file.
+    fn needed_file_bytes(&self, lane: Lane) -> Option<u64> {
+        let state = self.state(lane);
         let ring = &state.ring;
-        let bytes = self
-            .env
-            .settings()
-            .journal_bytes
-            .max(state.journal_bytes_for_frame().next_multiple_of(IO_BYTES_MAX as u64));
+        // A lane creates its first file itself, when it has a frame to write.
+        if ring.files() == 0 {
+            return None;
+        }
+        let (settings, bytes_min) =
+            (self.env.settings(), state.journal_bytes_for_frame().next_multiple_of(IO_BYTES_MAX as u64));
+        let bytes = settings.journal_bytes.max(bytes_min);
+        if state.is_blocked_by_hold() {
+            return Some(if self.space.has_space_for(bytes) {
+                bytes
+            } else {
+                settings.journal_bytes_first.max(bytes_min)
+            });
+        }
         let half_used = ring.bytes_used() * 2 >= ring.bytes_total() || buggify(Site::JournalAhead);
         let should_grow =
-            half_used && ring.files() < self.env.settings().journal_files && self.space.has_space_for(bytes);
+            half_used && ring.files() < settings.journal_files && self.space.has_space_for(bytes);
         (should_grow || !state.frame_fits()).then_some(bytes)
     }
 
     pub(in crate::shard) fn checkpoint_due(&self) -> bool {
-        let state = self.state.borrow();
+        Lane::ALL.into_iter().any(|lane| self.needs_checkpoint(lane))
+            || self.has_suspect_frames()
+            || self.extents.get() >= EXTENTS_MAX
+            || buggify(Site::CheckpointAtOnce)
+    }
+
+    fn needs_checkpoint(&self, lane: Lane) -> bool {
+        let state = self.state(lane);
         let ring = &state.ring;
-        let half_used = ring.bytes_used() * 2 >= ring.bytes_total();
+        let half_used = ring.files() > 0 && ring.bytes_used() * 2 >= ring.bytes_total();
         let last = ring.files() >= self.env.settings().journal_files || !ring.has_free();
         (half_used && last)
-            || (state.starved && state.frame_fits())
-            || ring.would_release_failed(self.durable.get())
-            || state.extents >= EXTENTS_MAX
-            || buggify(Site::CheckpointAtOnce)
+            || (state.starved && state.frame_fits() && !state.is_blocked_by_hold())
+            || ring.would_release_failed(self.acknowledged(lane))
+    }
+
+    /// Records the journal position at the start of a checkpoint, and returns the frames that it will cover.
+    pub(in crate::shard) fn begin_checkpoint(&self) -> Ticket {
+        for lane in Lane::ALL {
+            self.state_mut(lane).ring.mark_checkpoint_start();
+        }
+        self.extents.set(0);
+        self.durable()
+    }
+
+    /// What a checkpoint that covers the frames up to `covered` records about `lane`.
+    pub(in crate::shard) fn position(&self, lane: Lane, covered: Ticket) -> LanePosition {
+        let state = self.state(lane);
+        LanePosition {
+            included: covered.sequence(lane),
+            next_sequence: state.sequence,
+            incarnation: state.incarnation,
+        }
+    }
+
+    /// The position of the relaxed lane, unless it is unused.
+    pub(in crate::shard) fn relaxed_position(&self, covered: Ticket) -> Option<LanePosition> {
+        Some(self.position(Lane::Relaxed, covered)).filter(|position| {
+            position.next_sequence > 1 || position.incarnation > Lane::Relaxed.incarnation_base()
+        })
+    }
+
+    /// Frees the files whose frames are all `covered` by a durable checkpoint.
+    pub(in crate::shard) fn release_checkpointed(&self, covered: Ticket) {
+        for lane in Lane::ALL {
+            let state = &mut *self.state_mut(lane);
+            state.ring.trim(covered.sequence(lane));
+            state.files.retain(|number, _| state.ring.retained(*number).is_none());
+            state.starved = false;
+        }
+        self.wake_lane_changes();
     }
 }
 
-impl<D: Disk> JournalState<D> {
+impl<D: Disk> LaneState<D> {
+    /// Whether the open frame waits for a file that no checkpoint can provide, because the backlog holds the only one.
+    fn is_blocked_by_hold(&self) -> bool {
+        self.starved && self.ring.is_blocked_by_hold()
+    }
+
     /// The minimum size of a journal file that can hold the open frame.
     fn journal_bytes_for_frame(&self) -> u64 {
         FILE_HEADER_BYTES + self.frame.disk_bytes() as u64

@@ -1,12 +1,13 @@
 //! Journals partition states and log start offsets.
 //!
-//! A state entry uses the same encoding as a partition in a checkpoint.
+//! A state entry uses the same encoding as a partition in a checkpoint. Files are deleted on the strength of these
+//! entries, so they go to the durable lane even for relaxed topics, whose cached frames then need no flush.
 
-use super::state::{FRAME_BYTES_TARGET, Journal, JournalState};
+use super::state::{FRAME_BYTES_TARGET, Journal, LaneState};
 use super::ticket::Ticket;
 use crate::base::{Offset, WallMs};
 use crate::io::Disk;
-use crate::journal::{BatchPlacement, FRAME_BYTES_MAX};
+use crate::journal::{BatchPlacement, FRAME_BYTES_MAX, Lane};
 use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
 use crate::shard::checkpoint::format::encode_state;
@@ -36,7 +37,7 @@ impl<D: Disk> Journal<D> {
                 return Err(QuiesceError::Offline);
             }
             let pushed = {
-                let mut state = self.state.borrow_mut();
+                let mut state = self.state_mut(Lane::Durable);
                 let mut table = self.table.borrow_mut();
                 let now = self.clock.now().wall;
                 if !table.partition(slot).is_some_and(|partition| is_current(partition)) {
@@ -46,6 +47,11 @@ impl<D: Disk> Journal<D> {
             };
             if let Some(ticket) = pushed {
                 apply(&mut self.table.borrow_mut());
+                // Batches of the new generation must not enter the relaxed lane before this entry is durable.
+                if let Some(partition) = self.table.borrow_mut().partition(slot) {
+                    (partition.lane, partition.log_end_frame) =
+                        (Lane::Durable, ticket.sequence(Lane::Durable));
+                }
                 self.env.signals.commit_wakeup.notify();
                 return Ok(ticket);
             }
@@ -60,7 +66,7 @@ impl<D: Disk> Journal<D> {
                 return false;
             }
             let pushed = {
-                let mut state = self.state.borrow_mut();
+                let mut state = self.state_mut(Lane::Durable);
                 let table = self.table.borrow();
                 state.push_log_start(&table, slot, log_start, self.clock.now().wall, &self.env.disk)
             };
@@ -85,11 +91,11 @@ impl<D: Disk> Journal<D> {
         now: WallMs,
         disk: &D,
     ) -> Option<Result<Ticket, ()>> {
-        self.state.borrow_mut().push_log_start(table, slot, log_start, now, disk)
+        self.state_mut(Lane::Durable).push_log_start(table, slot, log_start, now, disk)
     }
 }
 
-impl<D: Disk> JournalState<D> {
+impl<D: Disk> LaneState<D> {
     /// Adds an encoded state entry to the open frame. Returns `None` if it does not fit.
     fn try_push_state(
         &mut self,
@@ -116,8 +122,8 @@ impl<D: Disk> JournalState<D> {
         // State entries are rare and block other work, so allocate outside the pool rather than wait.
         let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
         self.frame.push_state(slot, &place, payload, take).ok()?;
-        self.note_state(self.sequence);
-        Some(Ticket(self.sequence))
+        self.last_state = self.sequence;
+        Some(Ticket::new(Lane::Durable, self.sequence))
     }
 
     fn push_log_start(
@@ -144,6 +150,6 @@ impl<D: Disk> JournalState<D> {
             appended_at: now,
         };
         let pushed = self.frame.push_log_start(slot, &place, |bytes| disk.take(bytes));
-        Some(pushed.map(|()| Ticket(self.sequence)).map_err(|_| ()))
+        Some(pushed.map(|()| Ticket::new(Lane::Durable, self.sequence)).map_err(|_| ()))
     }
 }

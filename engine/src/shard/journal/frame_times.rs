@@ -36,6 +36,10 @@ impl Default for RecentFrames {
 }
 
 impl RecentFrames {
+    pub(crate) fn get(&self, sequence: u64) -> Option<FrameTimes> {
+        Some(self.0[(sequence % FRAMES_KEPT as u64) as usize]).filter(|times| times.ticket == sequence)
+    }
+
     pub(crate) fn note(&mut self, times: FrameTimes) {
         self.0[(times.ticket % FRAMES_KEPT as u64) as usize] = times;
     }

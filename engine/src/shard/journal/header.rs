@@ -1,7 +1,7 @@
 //! Writes the header that starts each use of a journal file.
 //!
 //! Flushing the header also flushes all segment data in the device's cache, which takes tens of milliseconds if nothing
-//! else flushes regularly. Between relaxed frames the flush is therefore *deferred*: the header is written like those
+//! else flushes regularly. In the relaxed lane the flush is therefore *deferred*: the header is written like the
 //! frames and flushed in the background. A power loss may then lose the header and the frames after it, which relaxed
 //! topics allow.
 //!
@@ -14,20 +14,33 @@
 //! - Every startup skips one incarnation. Frames may reach the disk without their header, and must never be mistaken
 //!   for frames from a later use of the file.
 
-use std::cell::Cell;
-
 use zerocopy::IntoBytes;
 
-use super::state::{HeaderState, Journal};
+use super::state::Journal;
 use crate::io::{BLOCK, Disk, DiskResult, FileName, Open};
-use crate::journal::{FileHeader, JournalFile, file_name, next_incarnation};
+use crate::journal::{
+    FileHeader, JournalFile, LANE_GUARD_NAME, Lane, file_name, lane_guard, next_incarnation,
+};
 use crate::shard::health::causes::OfflineCause;
 
 impl<D: Disk> Journal<D> {
     /// Starts a journal file at frame sequence `first`. The header is durable on return.
     pub(super) async fn begin_journal(&self, file: JournalFile, first: u64) -> DiskResult<D::File> {
+        if file.lane() == Lane::Relaxed && !self.has_guard.get() {
+            self.env
+                .disk
+                .replace(&FileName::core_dir(self.env.core).join(LANE_GUARD_NAME), lane_guard())
+                .await?;
+            self.has_guard.set(true);
+        }
         let (handle, block) = self.new_header(file, first).await?;
-        self.env.disk.write_durably(&handle, 0, block).await?;
+        match file.lane() {
+            Lane::Durable => {
+                self.env.disk.write(&handle, 0, block).await?;
+                self.env.disk.flush(&handle).await?;
+            }
+            Lane::Relaxed => self.env.disk.write_durably(&handle, 0, block).await?,
+        }
         self.on_journal_started();
         Ok(handle)
     }
@@ -36,35 +49,32 @@ impl<D: Disk> Journal<D> {
     pub(super) async fn begin_journal_deferred(&self, file: JournalFile, first: u64) -> DiskResult<()> {
         let (handle, block) = self.new_header(file, first).await?;
         self.env.disk.write_cached(&handle, 0, block.clone()).await?;
-        self.state.borrow_mut().header = HeaderState::Deferred(handle, block);
-        self.env.signals.placed.notify();
+        self.state_mut(Lane::Relaxed).deferred_header = Some((handle, block));
+        self.flush_wakeup.notify();
         self.on_journal_started();
         Ok(())
     }
 
-    /// Flushes deferred headers until the commit workers have `ended`.
-    pub(in crate::shard) async fn run_header_flusher(&self, ended: &Cell<bool>) {
-        loop {
-            let wait = self.env.signals.placed.wait();
-            let deferred = self.deferred_header();
-            let Some((incarnation, file, block)) = deferred else {
-                if ended.get() {
-                    return;
-                }
-                wait.await;
-                continue;
-            };
-            let written = self.env.disk.write_durably(&file, 0, block).await;
-            self.complete_header_flush(incarnation, written);
-            self.env.signals.files.notify();
+    /// Flushes the header of the relaxed lane's active file, if that was deferred.
+    pub(super) async fn flush_deferred_header(&self) -> DiskResult<()> {
+        let Some((file, block)) = self.state(Lane::Relaxed).deferred_header.clone() else { return Ok(()) };
+        let incarnation = self.incarnation(Lane::Relaxed);
+        let written = self.env.disk.write_durably(&file, 0, block).await;
+        let mut state = self.state_mut(Lane::Relaxed);
+        // The result is irrelevant if the lane has failed over to another file.
+        if incarnation == state.incarnation {
+            written?;
+            state.ring.unpin();
+            state.deferred_header = None;
         }
+        Ok(())
     }
 
     async fn new_header(&self, file: JournalFile, first: u64) -> DiskResult<(D::File, D::Chunk)> {
         let header = {
-            let journal = &mut *self.state.borrow_mut();
+            let journal = &mut *self.state_mut(file.lane());
             journal.incarnation = next_incarnation(journal.incarnation, self.env.core.0);
-            journal.header = HeaderState::Durable;
+            journal.deferred_header = None;
             journal.starved = false;
             journal.allows_state_entries = journal.last_state >= first;
             let flushed = journal.flush_mark.min(first - 1);
@@ -80,18 +90,20 @@ impl<D: Disk> Journal<D> {
 
     fn on_journal_started(&self) {
         // The shard no longer needs a checkpoint to free a file. Clear that cause here, as none may become due.
-        self.health.clear_offline_cause(OfflineCause::Checkpoint);
+        if !self.is_starved() {
+            self.health.clear_offline_cause(OfflineCause::Checkpoint);
+        }
         // The journal may now be half full, in which case another file must be preallocated.
         self.env.signals.writer_wakeup.notify();
     }
 
     async fn journal_handle(&self, file: JournalFile) -> DiskResult<D::File> {
-        if let Some(handle) = self.state.borrow().files.get(&file.number) {
+        if let Some(handle) = self.state(file.lane()).files.get(&file.number) {
             return Ok(handle.clone());
         }
         let name = FileName::core_dir(self.env.core).join(file_name(file.number));
         let handle = self.env.disk.open(&name, Open::Existing).await?;
-        self.state.borrow_mut().files.insert(file.number, handle.clone());
+        self.state_mut(file.lane()).files.insert(file.number, handle.clone());
         Ok(handle)
     }
 }

@@ -5,15 +5,14 @@
 //! committed in the last second before a crash may stay invisible until the other replicas return. Checkpoints also
 //! store high watermarks, so a clean shutdown loses none.
 //!
-//! An entry has the same durability as its topic. Flushing for a relaxed topic would stall its producers every second
-//! and permanently keep its frames out of the page cache.
+//! An entry goes to its partition's lane, so a relaxed topic causes no flushes.
 
 use std::time::Duration;
 
 use super::state::{FRAME_BYTES_TARGET, Journal};
 use crate::base::{Instant, Now};
 use crate::io::Disk;
-use crate::journal::HighWatermarkEntry;
+use crate::journal::{HighWatermarkEntry, Lane};
 
 /// How often changed high watermarks are journaled.
 const PERSIST_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,18 +34,18 @@ impl<D: Disk> Journal<D> {
 
     /// Adds the high watermarks that are due to the open frame. Returns whether any were added.
     fn push_high_watermarks(&self, now: Instant, disk: &D) -> bool {
-        let mut state = self.state.borrow_mut();
+        let mut pending = self.high_watermarks.borrow_mut();
         let mut table = self.table.borrow_mut();
-        let due = state.high_watermarks.last.after(PERSIST_INTERVAL);
-        let fits = || {
-            state.frame.fits(HIGH_WATERMARKS_PER_FRAME * size_of::<HighWatermarkEntry>(), FRAME_BYTES_TARGET)
+        let due = pending.last.after(PERSIST_INTERVAL);
+        let fits = |lane| {
+            self.frame(lane)
+                .fits(HIGH_WATERMARKS_PER_FRAME * size_of::<HighWatermarkEntry>(), FRAME_BYTES_TARGET)
         };
-        if table.changed_high_watermarks().is_empty() || now < due || !fits() {
+        if table.changed_high_watermarks().is_empty() || now < due || !Lane::ALL.into_iter().all(fits) {
             return false;
         }
         let mut slots = std::mem::take(table.changed_high_watermarks());
-        let mut list = std::mem::take(&mut state.high_watermarks.list);
-        let (count, mut durable) = (slots.len().min(HIGH_WATERMARKS_PER_FRAME), false);
+        let count = slots.len().min(HIGH_WATERMARKS_PER_FRAME);
         for slot in slots.drain(..count) {
             let Some(partition) = table.partition(slot) else { continue };
             partition.hw_dirty = false;
@@ -54,23 +53,26 @@ impl<D: Disk> Journal<D> {
             if std::mem::replace(&mut partition.journaled_hw, watermark) != watermark
                 && let Some(watermark) = partition.high_watermark_entry()
             {
-                list.push(watermark);
-                durable |= !partition.settings.is_relaxed();
+                let lane = if partition.settings.is_relaxed() { partition.lane } else { Lane::Durable };
+                pending.lists[lane].push(watermark);
             }
         }
-        let has_entries = !list.is_empty();
-        if has_entries {
-            let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
-            state
-                .frame
-                .push_high_watermarks(&list, durable, take)
-                .expect("allocation outside the pool cannot fail");
-            list.clear();
+        let mut has_entries = false;
+        for lane in Lane::ALL {
+            let list = &mut pending.lists[lane];
+            if !list.is_empty() {
+                let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
+                self.frame_mut(lane)
+                    .push_high_watermarks(list, lane == Lane::Durable, take)
+                    .expect("allocation outside the pool cannot fail");
+                list.clear();
+                has_entries = true;
+            }
         }
         if slots.is_empty() {
-            state.high_watermarks.last = now;
+            pending.last = now;
         }
-        (*table.changed_high_watermarks(), state.high_watermarks.list) = (slots, list);
+        *table.changed_high_watermarks() = slots;
         has_entries
     }
 }

@@ -1,169 +1,135 @@
 //! Decides when to seal the open frame, and reserves its place in a journal file.
 
-use super::state::{Journal, JournalState};
+use super::state::{Journal, LaneState};
 use crate::base::{Bug, Instant, Site, buggify, planted};
 use crate::io::{Disk, DiskResult};
-use crate::journal::{FILE_HEADER_BYTES, LogEnd, SealedFrame};
+use crate::journal::{FILE_HEADER_BYTES, JournalLocation, Lane, LogEnd, SealedFrame};
 use crate::shard::table::state::Partitions;
-
-/// How a frame is made durable.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum FlushMode {
-    /// The frame holds only relaxed topics' batches and is left to a later flush.
-    Deferred,
-    /// The frame is flushed as soon as its own writes complete.
-    Immediate,
-    /// The flush waits for earlier relaxed frames so that it covers them too.
-    AfterEarlierFrames,
-}
 
 /// A sealed frame with its assigned journal file and position.
 pub(crate) struct PlacedFrame<D: Disk> {
     pub(crate) sequence: u64,
     pub(crate) frame: SealedFrame<D::Buf>,
-    pub(crate) durability: FlushMode,
     pub(crate) file: D::File,
-    pub(crate) at: u64,
+    pub(crate) location: JournalLocation,
     pub(crate) sealed: Instant,
 }
 
 impl<D: Disk> Journal<D> {
     /// Takes the `placing` lock, waits for work, and seals the open frame. Returns `None` at shutdown.
-    pub(in crate::shard) async fn next_frame(&self) -> DiskResult<Option<PlacedFrame<D>>> {
+    pub(in crate::shard) async fn next_frame(&self, lane: Lane) -> DiskResult<Option<PlacedFrame<D>>> {
         loop {
             let wait = self.env.signals.placed.wait();
-            if !self.placing.replace(true) {
+            if !self.lanes[lane].placing.replace(true) {
                 break;
             }
             wait.await;
         }
-        let placed = if self.until_work().await { self.place_frame().await } else { Ok(None) };
-        self.placing.set(false);
-        self.state.borrow_mut().placing_since = None;
-        self.env.signals.placed.notify();
+        let placed = self.place_frame(lane).await;
+        self.lanes[lane].placing.set(false);
+        self.state_mut(lane).placing_since = None;
+        // The relaxed lane has only one worker.
+        if lane == Lane::Durable {
+            self.env.signals.placed.notify();
+        }
         placed
     }
 
-    /// Waits until a frame should be sealed or a flush is due. Returns false if the shard is closing and is either
-    /// drained or offline.
-    async fn until_work(&self) -> bool {
+    /// Waits until a frame should be sealed. Returns false if the shard is closing and is either drained or offline.
+    ///
+    /// # Errors
+    /// Returns the error of a failed background flush.
+    pub(in crate::shard) async fn until_work(&self, lane: Lane) -> DiskResult<bool> {
         loop {
             let wait = self.env.signals.commit_wakeup.wait();
             if self.health.is_closing_offline() {
-                return false;
+                return Ok(false);
             }
-            if !self.journal_failed.get() {
-                let state = self.state.borrow();
-                let is_idle = self.has_no_frames_in_flight(&state);
-                let frame = &state.frame;
-                let early = self.buffer.early_seal_bytes(self.env.settings().frame_bytes_early);
-                if !frame.is_empty() && (is_idle || frame.bytes() >= early) {
-                    return true;
-                }
-                if is_idle && state.unflushed.due {
-                    return true;
+            if !self.has_failed(lane) {
+                self.check_flush_error(lane)?;
+                let (frame, is_idle) = (self.frame(lane), self.has_no_frames_in_flight(lane));
+                if !frame.is_empty() && (is_idle || frame.bytes() >= self.env.settings().frame_bytes_early) {
+                    return Ok(true);
                 }
                 if is_idle && self.health.is_closing() {
-                    return false;
+                    return Ok(false);
                 }
             }
+            self.state_mut(lane).placing_since = None;
             wait.await;
         }
     }
 
-    /// Seals the open frame and assigns it a position, switching journal files if the active one is full. Returns
-    /// `None` if the shard closes while waiting for a file.
-    async fn place_frame(&self) -> DiskResult<Option<PlacedFrame<D>>> {
-        loop {
-            let wait = self.env.signals.files.wait();
-            if self.journal_failed.get() {
-                self.state.borrow_mut().placing_since = None;
-                if !self.until_work().await {
-                    return Ok(None);
-                }
-                continue;
-            }
-            self.state.borrow_mut().placing_since.get_or_insert(self.env.disk.now());
-            let has_header = self.is_header_durable()?;
-            if !has_header && self.state.borrow().needs_journal_flush() {
-                wait.await;
-                continue;
-            }
-            if self.state.borrow().frame.is_empty() {
-                // Woken only because relaxed writes are due for their flush.
-                self.flush_journal().await?;
-                self.state.borrow_mut().placing_since = None;
-                if !self.until_work().await {
-                    return Ok(None);
-                }
-                continue;
-            }
-            let sealed = {
-                let mut state = self.state.borrow_mut();
-                let mut table = self.table.borrow_mut();
-                let overlaps = !self.has_no_frames_in_flight(&state);
-                state.record_log_ends(&mut table, &self.env.disk);
-                let sealed = state.seal(self.env.disk.now());
-                self.env.stats().commits_overlapped += u64::from(overlaps && sealed.is_some());
-                sealed
-            };
-            if let Some(placed) = sealed {
+    /// Waits for work, seals the open frame and assigns it a position, switching journal files if the active one is
+    /// full. Returns `None` at shutdown.
+    async fn place_frame(&self, lane: Lane) -> DiskResult<Option<PlacedFrame<D>>> {
+        while self.until_work(lane).await? {
+            let (wait, now) = (self.env.signals.files.wait(), self.env.disk.now());
+            if let Some(placed) = self.try_seal(lane, now) {
                 self.env.signals.capacity_freed.notify();
                 return Ok(Some(placed));
             }
-            if !has_header {
+            self.state_mut(lane).placing_since.get_or_insert(now);
+            if self.state(lane).deferred_header.is_some() {
                 wait.await;
                 continue;
             }
-            if !self.until_no_frames_in_flight().await {
-                return Ok(None);
+            if !self.until_no_frames_in_flight(lane).await {
+                break;
             }
-            if self.rotate_journal().await? {
-                continue;
+            if !self.rotate_journal(lane).await? && !self.health.is_closing_offline() {
+                self.state_mut(lane).starved = true;
+                // Every file holds frames that no checkpoint covers, so wake the checkpointer.
+                self.env.signals.writer_wakeup.notify();
+                wait.await;
             }
-            if self.health.is_closing_offline() {
-                return Ok(None);
-            }
-            self.state.borrow_mut().starved = true;
-            // Every file holds frames that no checkpoint covers, so wake the checkpointer.
-            self.env.signals.writer_wakeup.notify();
-            wait.await;
         }
+        Ok(None)
+    }
+
+    fn try_seal(&self, lane: Lane, now: Instant) -> Option<PlacedFrame<D>> {
+        let overlaps = !self.has_no_frames_in_flight(lane);
+        let mut state = self.state_mut(lane);
+        state.record_log_ends(lane, &mut self.table.borrow_mut(), &self.env.disk);
+        if lane == Lane::Durable && !planted(Bug::OmitRelaxedMark) {
+            state.frame.set_relaxed_mark(self.acknowledged(Lane::Relaxed));
+        }
+        let placed = state.seal(now)?;
+        self.env.stats().commits_overlapped += u64::from(overlaps);
+        Some(placed)
     }
 
     /// Waits until every sealed frame is acknowledged. Returns false if the shard closes while offline.
-    async fn until_no_frames_in_flight(&self) -> bool {
+    async fn until_no_frames_in_flight(&self, lane: Lane) -> bool {
         loop {
             let wait = self.env.signals.committed.wait();
             if self.health.is_closing_offline() {
                 return false;
             }
-            if self.has_no_frames_in_flight(&self.state.borrow()) {
+            if self.has_no_frames_in_flight(lane) {
                 return true;
             }
             wait.await;
         }
     }
 
-    fn has_no_frames_in_flight(&self, state: &JournalState<D>) -> bool {
-        self.durable.get() + 1 == state.sequence
+    fn has_no_frames_in_flight(&self, lane: Lane) -> bool {
+        self.acknowledged(lane) + 1 == self.sequence(lane)
     }
 }
 
-impl<D: Disk> JournalState<D> {
-    /// Whether the journal needs a flush, either for the open frame or for earlier relaxed writes.
-    pub(super) fn needs_journal_flush(&self) -> bool {
-        self.frame.needs_flush() || self.unflushed.due
-    }
-
+impl<D: Disk> LaneState<D> {
     /// Adds to the open frame the log end offsets of partitions that appear in the previous frame but not in this one.
-    /// If the previous frame is corrupted, recovery has no other way to tell which partitions lost records.
-    fn record_log_ends(&mut self, table: &mut Partitions<D>, disk: &D) {
+    /// If the previous frame is corrupted, recovery has no other way to tell which partitions lost records. A partition
+    /// in the other lane is left out, because its log end may include batches that are replayed after this frame.
+    fn record_log_ends(&mut self, lane: Lane, table: &mut Partitions<D>, disk: &D) {
         let mut slots = std::mem::take(&mut self.last_sealed);
         let mut ends = std::mem::take(&mut self.ends);
         let sequence = self.sequence;
         for slot in slots.drain(..) {
-            let Some(partition) = table.partition(slot).filter(|p| p.log_end_frame < sequence) else {
+            let Some(partition) =
+                table.partition(slot).filter(|p| p.lane == lane && p.log_end_frame < sequence)
+            else {
                 continue;
             };
             partition.log_end_frame = sequence;
@@ -194,13 +160,8 @@ impl<D: Disk> JournalState<D> {
         self.last_sealed.extend(frame.entries.iter().map(|entry| entry.slot));
         let sequence = self.sequence;
         self.sequence += 1;
-        let durability = match (frame.needs_flush || self.unflushed.due, self.unflushed.sealed) {
-            (false, _) => FlushMode::Deferred,
-            (true, false) => FlushMode::Immediate,
-            (true, true) => FlushMode::AfterEarlierFrames,
-        };
-        self.unflushed.sealed = durability == FlushMode::Deferred;
         self.sealed.push_back(now);
-        Some(PlacedFrame { sequence, frame, durability, file: handle, at, sealed: now })
+        let location = JournalLocation { file: file.number, incarnation: self.incarnation, position: at };
+        Some(PlacedFrame { sequence, frame, file: handle, location, sealed: now })
     }
 }

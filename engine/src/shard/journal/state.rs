@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
-use super::frame_times::{FRAMES_KEPT, FrameTimes, RecentFrames};
-use crate::base::{Instant, Now};
-use crate::io::{Disk, DiskError, DiskResult};
-use crate::journal::{FrameBuilder, FrameEntry, HighWatermarkEntry, JournalFile, JournalRing, LogEnd};
+use super::frame_times::RecentFrames;
+use crate::base::{Instant, Signal};
+use crate::io::{Disk, DiskError};
+use crate::journal::{FrameBuilder, FrameEntry, HighWatermarkEntry, JournalRing, Lane, LogEnd, PerLane};
 use crate::shard::buffer::state::WriteBuffer;
 use crate::shard::clock::state::ShardClock;
 use crate::shard::env::ShardEnv;
@@ -23,41 +23,25 @@ use crate::shard::table::state::PartitionTable;
 /// single larger batch still gets a frame of its own.
 pub(crate) const FRAME_BYTES_TARGET: usize = 2 * 1024 * 1024;
 
-/// Relaxed writes that have not been flushed.
-#[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Unflushed {
-    pub(crate) bytes: u64,
-    pub(crate) since: Option<Now>,
-    pub(crate) due: bool,
-    /// The most recently sealed frame will not be flushed by its own commit.
-    pub(crate) sealed: bool,
-}
-
-/// Relaxed frames go through the page cache only after no frame has been flushed for this long. A flush must first
-/// write back all cached frames, which delays the request that needs it. Typically that is a consumer committing
-/// offsets every five seconds.
-const CACHED_AFTER: Duration = Duration::from_secs(10);
-
-/// Relaxed frames up to this size use the page cache for lower latency. Larger frames use it only if they may never
-/// need writeback: the whole journal fits in dirty memory, and checkpoints do not sync the file system.
-const SHORT_FRAME_BYTES: u64 = 64 * 1024;
-
-/// The cost of flushing one more file, in equivalent bytes written: 0.11 ms for a file that has grown, at 600 MB/s.
-const FLUSH_COST_BYTES: u64 = 64 * 1024;
-
-/// The maximum number of files to flush individually. Segment writes wait for a flush once too many files are
-/// unflushed, and producers wait for segment writes. With 10,000 partitions, 1,700 flushes stalled producers for 0.2 s,
-/// and for seconds on a busy disk.
-const INDIVIDUAL_FLUSHES_MAX: usize = 256;
-
-/// The durability of the active journal file's header.
-pub(super) enum HeaderState<D: Disk> {
-    /// The header is durable, or will be before any frame is placed in the file.
-    Durable,
-    /// The header block has been written to this file but not yet flushed.
-    Deferred(D::File, D::Chunk),
-    /// The deferred flush failed, so the next frame must go to another file.
-    Failed(DiskError),
+/// What the relaxed lane has yet to flush.
+#[derive(Default)]
+pub(super) struct Unflushed {
+    /// The sequence number of the last written frame.
+    pub(super) written: u64,
+    /// The bytes written since the last flush began.
+    pub(super) bytes: u64,
+    /// When the first of those bytes was written.
+    pub(super) since: Option<Instant>,
+    /// The numbers of the files that hold those bytes.
+    pub(super) files: Vec<u32>,
+    /// Frames up to this one are flushed as soon as they are written.
+    pub(super) requested: u64,
+    /// The last frame with a transactional batch or a marker.
+    pub(super) last_transactional: u64,
+    /// An I/O error may have dropped frames up to this one. No later flush makes them durable, only a checkpoint.
+    pub(super) suspect: u64,
+    /// A background flush failed, so the lane must move to another file.
+    pub(super) error: Option<DiskError>,
 }
 
 /// Tracks the high watermarks that have yet to be journaled.
@@ -65,8 +49,8 @@ pub(super) enum HeaderState<D: Disk> {
 pub(crate) struct PendingHighWatermarks {
     /// When high watermarks were last journaled.
     pub(super) last: Instant,
-    /// A scratch buffer, kept to avoid allocations.
-    pub(super) list: Vec<HighWatermarkEntry>,
+    /// Scratch buffers, kept to avoid allocations.
+    pub(super) lists: PerLane<Vec<HighWatermarkEntry>>,
 }
 
 /// The write-ahead log that all partitions of a core share.
@@ -77,38 +61,43 @@ pub struct Journal<D: Disk> {
     pub(super) table: Rc<PartitionTable<D>>,
     pub(super) space: Rc<SpaceMonitor<D>>,
     pub(super) buffer: Rc<WriteBuffer<D>>,
-    /// The sequence number of the last acknowledged frame.
-    pub(super) durable: Cell<u64>,
-    /// The active journal file failed, so the frames in flight must be rewritten to another file.
-    pub(super) journal_failed: Cell<bool>,
-    /// A commit worker holds the exclusive right to seal the open frame or switch journal files.
-    pub(super) placing: Cell<bool>,
-    pub(super) state: RefCell<JournalState<D>>,
+    pub(super) lanes: PerLane<JournalLane<D>>,
+    /// The number of frames that both lanes have acknowledged.
+    pub(super) commits: Cell<u64>,
+    /// The number of extent entries since the last checkpoint began.
+    pub(super) extents: Cell<u32>,
+    pub(super) unflushed: RefCell<Unflushed>,
+    /// The [guard file](crate::journal::LANE_GUARD_NAME) is durable.
+    pub(super) has_guard: Cell<bool>,
+    /// An append waits for a flush so that its partition can change lanes.
+    pub(super) lane_change_waits: Cell<bool>,
+    /// Wakes the task that flushes the relaxed lane.
+    pub(super) flush_wakeup: Signal,
+    pub(super) high_watermarks: RefCell<PendingHighWatermarks>,
 }
 
-/// The mutable state of the [`Journal`].
-pub(super) struct JournalState<D: Disk> {
+/// One lane of the [`Journal`].
+pub(super) struct JournalLane<D: Disk> {
+    /// The sequence number of the last acknowledged frame.
+    pub(super) acknowledged: Cell<u64>,
+    /// The active journal file failed, so the frames in flight must be rewritten to another file.
+    pub(super) failed: Cell<bool>,
+    /// A commit worker holds the exclusive right to seal the open frame or switch journal files.
+    pub(super) placing: Cell<bool>,
+    pub(super) state: RefCell<LaneState<D>>,
+}
+
+/// The mutable state of a [`JournalLane`].
+pub(super) struct LaneState<D: Disk> {
     pub(super) frame: FrameBuilder<D::Buf>,
     /// The sequence number that the open frame will get.
     pub(super) sequence: u64,
     /// The sequence number of the last frame known to be flushed.
     pub(super) flush_mark: u64,
-    /// The size and age of the relaxed writes since the last flush.
-    pub(super) unflushed: Unflushed,
-    /// Frames up to this one must be flushed even if they hold only relaxed records.
-    pub(super) flush_requested: u64,
-    /// The numbers of previous journal files with unflushed relaxed writes. The next flush must include them.
-    pub(super) unflushed_files: Vec<u32>,
-    /// When a frame was last flushed.
-    pub(super) flushed_at: Option<Instant>,
-    /// When a segment flush last had too many files to flush individually. This is a time rather than a flag, because
-    /// one later flush with few files does not show that the load has changed.
-    pub(super) synced_all_at: Option<Instant>,
     pub(super) incarnation: u64,
-    pub(super) header: HeaderState<D>,
+    /// The active file and its header block, while the header awaits its deferred flush.
+    pub(super) deferred_header: Option<(D::File, D::Chunk)>,
     pub(super) ring: JournalRing,
-    /// The number of extent entries since the last checkpoint began.
-    pub(super) extents: u32,
     pub(super) files: FxHashMap<u32, D::File>,
     pub(super) next_file: u32,
     /// The last frame with a partition state entry. Such a frame needs a file whose header allows state entries.
@@ -124,7 +113,6 @@ pub(super) struct JournalState<D: Disk> {
     pub(super) last_sealed: Vec<u32>,
     /// A scratch buffer, kept to avoid allocations.
     pub(super) ends: Vec<LogEnd>,
-    pub(super) high_watermarks: PendingHighWatermarks,
     pub(super) recent: RecentFrames,
     /// When each frame in flight was sealed, oldest first.
     pub(super) sealed: VecDeque<Instant>,
@@ -147,193 +135,159 @@ impl<D: Disk> Journal<D> {
             table: Rc::clone(table),
             space: Rc::clone(space),
             buffer: Rc::clone(buffer),
-            durable: Cell::new(start.next_sequence - 1),
-            journal_failed: Cell::new(false),
-            placing: Cell::new(false),
-            state: RefCell::new(JournalState::new(start.next_sequence, start.incarnation)),
+            lanes: PerLane([
+                JournalLane::new(Lane::Durable, start.next_sequence, start.incarnation),
+                JournalLane::new(Lane::Relaxed, 1, 0),
+            ]),
+            commits: Cell::new(0),
+            extents: Cell::new(0),
+            unflushed: RefCell::default(),
+            has_guard: Cell::new(false),
+            lane_change_waits: Cell::new(false),
+            flush_wakeup: Signal::new(),
+            high_watermarks: RefCell::default(),
         })
     }
 
-    /// Whether a relaxed frame of size `bytes` may be written through the page cache. `dirty_bytes_max` is the amount
-    /// of dirty data at which the kernel starts writeback.
-    pub(in crate::shard) fn may_cache(&self, bytes: u64, dirty_bytes_max: u64, now: Instant) -> bool {
-        let state = self.state.borrow();
-        let is_long_ago = |at: Option<Instant>| at.is_none_or(|at| now.since(at) > CACHED_AFTER);
-        let avoids_writeback =
-            is_long_ago(state.synced_all_at) && state.ring.bytes_total() <= dirty_bytes_max;
-        is_long_ago(state.flushed_at) && (bytes <= SHORT_FRAME_BYTES || avoids_writeback)
+    pub(super) fn state(&self, lane: Lane) -> Ref<'_, LaneState<D>> {
+        self.lanes[lane].state.borrow()
     }
 
-    /// Whether the header of the active file is durable.
-    ///
-    /// # Errors
-    /// Returns the error of a failed deferred header flush.
-    pub(super) fn is_header_durable(&self) -> DiskResult<bool> {
-        match &self.state.borrow().header {
-            HeaderState::Durable => Ok(true),
-            HeaderState::Deferred(..) => Ok(false),
-            HeaderState::Failed(error) => Err(error.clone()),
-        }
+    pub(super) fn state_mut(&self, lane: Lane) -> RefMut<'_, LaneState<D>> {
+        self.lanes[lane].state.borrow_mut()
     }
 
-    /// The incarnation, file and block of the header that awaits a deferred flush, if any.
-    pub(super) fn deferred_header(&self) -> Option<(u64, D::File, D::Chunk)> {
-        let state = self.state.borrow();
-        let HeaderState::Deferred(file, block) = &state.header else { return None };
-        Some((state.incarnation, file.clone(), block.clone()))
+    /// The commit number of the last acknowledged frame. Commit numbers order the frames of both lanes in memory.
+    pub(in crate::shard) fn commits(&self) -> u64 {
+        self.commits.get()
     }
 
-    /// Records the result of a deferred header flush. It is ignored if the journal has since failed over to another
-    /// file.
-    pub(super) fn complete_header_flush(&self, incarnation: u64, flushed: DiskResult<()>) {
-        let mut state = self.state.borrow_mut();
-        if incarnation != state.incarnation {
-            return;
-        }
-        if flushed.is_ok() {
-            state.ring.unpin();
-        }
-        state.header = flushed.map_or_else(HeaderState::Failed, |()| HeaderState::Durable);
+    /// The sequence number of the lane's last acknowledged frame.
+    pub(in crate::shard) fn acknowledged(&self, lane: Lane) -> u64 {
+        self.lanes[lane].acknowledged.get()
     }
 
-    /// Decides whether to flush `flushes` files and directories individually instead of syncing the file system. A sync
-    /// would also write back cached journal frames, which could otherwise be overwritten in the page cache after a
-    /// checkpoint without ever reaching the disk.
-    pub(in crate::shard) fn plan_flush(&self, flushes: usize, now: Instant) -> bool {
-        let mut state = self.state.borrow_mut();
-        let unflushed = state.unflushed.bytes.min(state.ring.bytes_used());
-        let individually = flushes <= INDIVIDUAL_FLUSHES_MAX && unflushed > flushes as u64 * FLUSH_COST_BYTES;
-        if !individually && unflushed > 0 {
-            state.synced_all_at = Some(now);
-        }
-        individually
+    /// The sequence number of the lane's last frame known to be flushed.
+    pub(in crate::shard) fn flush_mark(&self, lane: Lane) -> u64 {
+        self.state(lane).flush_mark
     }
 
-    /// The sequence number of the last frame known to be flushed.
-    pub(in crate::shard) fn flush_mark(&self) -> u64 {
-        self.state.borrow().flush_mark
+    /// The highest incarnation used by any of the lane's files.
+    pub(in crate::shard) fn incarnation(&self, lane: Lane) -> u64 {
+        self.state(lane).incarnation
     }
 
-    /// The highest incarnation used by any journal file.
-    pub(in crate::shard) fn incarnation(&self) -> u64 {
-        self.state.borrow().incarnation
-    }
-
-    /// Whether the open frame waits for a journal file.
+    /// Whether an open frame waits for a journal file.
     pub(in crate::shard) fn is_starved(&self) -> bool {
-        self.state.borrow().starved
+        Lane::ALL.into_iter().any(|lane| self.state(lane).starved)
     }
 
     /// The journal bytes that no checkpoint covers yet.
     pub(in crate::shard) fn bytes_used(&self) -> u64 {
-        self.state.borrow().ring.bytes_used()
+        Lane::ALL.into_iter().map(|lane| self.state(lane).ring.bytes_used()).sum()
     }
 
-    /// Records the number of an existing journal file, so that new files get higher numbers.
-    pub(in crate::shard) fn reserve_file_number(&self, number: u32) {
-        let mut state = self.state.borrow_mut();
-        state.next_file = state.next_file.max(number + 1);
+    /// The bytes in the open frames.
+    pub(in crate::shard) fn open_bytes(&self) -> usize {
+        Lane::ALL.into_iter().map(|lane| self.frame(lane).bytes()).sum()
     }
 
-    /// Adds a journal file from an earlier run to the ring, unless the ring already has `files_max` files.
-    pub(in crate::shard) fn reuse(&self, file: JournalFile, files_max: usize) {
-        let mut state = self.state.borrow_mut();
-        if state.ring.files() < files_max {
-            state.ring.add(file);
-        }
+    /// How long the oldest unacknowledged frame has been waiting for the disk, or zero if there is none.
+    #[must_use]
+    pub fn oldest_frame_age(&self) -> Duration {
+        let waiting_since = |lane| {
+            let state = self.state(lane);
+            state.sealed.front().copied().or(state.placing_since)
+        };
+        let oldest = Lane::ALL.into_iter().filter_map(waiting_since).min();
+        oldest.map_or(Duration::ZERO, |oldest| self.env.disk.now().since(oldest))
     }
 
-    /// Whether a file is free.
-    pub(in crate::shard) fn has_free(&self) -> bool {
-        self.state.borrow().ring.has_free()
+    /// Restarts a lane's numbering while none of its files is in use.
+    pub(in crate::shard) fn restart_at(&self, lane: Lane, next_sequence: u64, incarnation: u64) {
+        let mut state = self.state_mut(lane);
+        let ring = std::mem::take(&mut state.ring);
+        *state = LaneState {
+            ring,
+            next_file: state.next_file,
+            ..LaneState::new(lane, next_sequence, incarnation)
+        };
+        self.lanes[lane].acknowledged.set(next_sequence - 1);
     }
 
-    /// Records the journal position at the start of a checkpoint.
-    pub(in crate::shard) fn begin_checkpoint(&self) {
-        let mut state = self.state.borrow_mut();
-        state.ring.mark_checkpoint_start();
-        state.extents = 0;
-    }
-
-    /// Frees the files whose frames are all covered by a checkpoint up to sequence `included`.
-    pub(in crate::shard) fn release_checkpointed(&self, included: u64) {
-        let mut state = self.state.borrow_mut();
-        state.ring.trim(included);
-        state.starved = false;
-    }
-
-    /// When the oldest frame in flight was sealed, or else when the open frame began waiting for a file.
-    pub(super) fn oldest_in_flight(&self) -> Option<Instant> {
-        let state = self.state.borrow();
-        state.sealed.front().copied().or(state.placing_since)
-    }
-
-    /// The timestamps in `frame`'s ring position. The caller must check that they belong to that frame.
-    pub(super) fn times_of(&self, frame: u64) -> FrameTimes {
-        self.state.borrow().recent.0[(frame % FRAMES_KEPT as u64) as usize]
-    }
-
-    /// Restarts the numbering after recovery, before any journal file is in use.
-    pub(in crate::shard) fn restart_at(&self, next_sequence: u64, incarnation: u64) {
-        self.state.replace(JournalState::new(next_sequence, incarnation));
-        self.durable.set(next_sequence - 1);
-    }
-
-    /// Borrows the open frame. The borrow must end before the next call to the journal.
-    pub(in crate::shard) fn frame(&self) -> Ref<'_, FrameBuilder<D::Buf>> {
-        Ref::map(self.state.borrow(), |journal| &journal.frame)
+    /// Borrows the lane's open frame. The borrow must end before the next call to the journal.
+    pub(in crate::shard) fn frame(&self, lane: Lane) -> Ref<'_, FrameBuilder<D::Buf>> {
+        Ref::map(self.state(lane), |state| &state.frame)
     }
 
     /// Like [`Self::frame`], for adding a batch.
-    pub(in crate::shard) fn frame_mut(&self) -> RefMut<'_, FrameBuilder<D::Buf>> {
-        RefMut::map(self.state.borrow_mut(), |journal| &mut journal.frame)
+    pub(in crate::shard) fn frame_mut(&self, lane: Lane) -> RefMut<'_, FrameBuilder<D::Buf>> {
+        RefMut::map(self.state_mut(lane), |state| &mut state.frame)
     }
 
-    /// The sequence number that the open frame will get.
-    pub(in crate::shard) fn sequence(&self) -> u64 {
-        self.state.borrow().sequence
+    /// The sequence number that the lane's open frame will get.
+    pub(in crate::shard) fn sequence(&self, lane: Lane) -> u64 {
+        self.state(lane).sequence
     }
 
-    /// Counts extents towards the limit that triggers a checkpoint.
-    pub(in crate::shard) fn count_extents(&self, added: u32) {
-        self.state.borrow_mut().extents += added;
+    /// Counts an extent towards the limit that triggers a checkpoint.
+    pub(in crate::shard) fn count_extent(&self) {
+        self.extents.set(self.extents.get() + 1);
     }
 
-    /// Whether the active file has failed and no other file has replaced it yet.
-    pub(in crate::shard) fn has_failed(&self) -> bool {
-        self.journal_failed.get()
+    /// Whether the lane's active file has failed and no other file has replaced it yet.
+    pub(in crate::shard) fn has_failed(&self, lane: Lane) -> bool {
+        self.lanes[lane].failed.get()
     }
 
-    pub(in crate::shard) fn set_failed(&self, failed: bool) {
-        self.journal_failed.set(failed);
+    /// Resumes a lane after its failover.
+    pub(in crate::shard) fn clear_failed(&self, lane: Lane) {
+        self.lanes[lane].failed.set(false);
+        self.flush_wakeup.notify();
+    }
+
+    /// Stops acknowledging frames.
+    pub(in crate::shard) fn fail_all_lanes(&self) {
+        self.lanes.0.iter().for_each(|lane| lane.failed.set(true));
     }
 
     /// Asserts the invariants that hold at every await point.
     pub(in crate::shard) fn check(&self) {
-        let state = self.state.borrow();
-        let (durable, flushed, next) = (self.durable.get(), state.flush_mark, state.sequence);
-        assert!(durable < next, "durable frame {durable} must precede open frame {next}");
-        assert!(flushed < next, "flushed frame {flushed} must precede open frame {next}");
+        for lane in Lane::ALL {
+            let (acknowledged, flushed, next) =
+                (self.acknowledged(lane), self.flush_mark(lane), self.sequence(lane));
+            assert!(acknowledged < next, "acknowledged frame {acknowledged} must precede open frame {next}");
+            assert!(flushed < next, "flushed frame {flushed} must precede open frame {next}");
+            assert!(
+                lane == Lane::Relaxed || flushed == acknowledged,
+                "durable frame {acknowledged} is not flushed"
+            );
+        }
     }
 }
 
-impl<D: Disk> JournalState<D> {
-    fn new(next_sequence: u64, incarnation: u64) -> Self {
-        JournalState {
+impl<D: Disk> JournalLane<D> {
+    fn new(lane: Lane, next_sequence: u64, incarnation: u64) -> Self {
+        JournalLane {
+            acknowledged: Cell::new(next_sequence - 1),
+            failed: Cell::new(false),
+            placing: Cell::new(false),
+            state: RefCell::new(LaneState::new(lane, next_sequence, incarnation)),
+        }
+    }
+}
+
+impl<D: Disk> LaneState<D> {
+    fn new(lane: Lane, next_sequence: u64, incarnation: u64) -> Self {
+        LaneState {
             frame: FrameBuilder::new(),
             sequence: next_sequence,
             flush_mark: next_sequence - 1,
-            unflushed: Unflushed::default(),
-            flush_requested: 0,
-            unflushed_files: Vec::new(),
-            flushed_at: None,
-            synced_all_at: None,
-            incarnation,
-            header: HeaderState::Durable,
+            incarnation: incarnation.max(lane.incarnation_base()),
+            deferred_header: None,
             ring: JournalRing::new(),
-            extents: 0,
             files: FxHashMap::default(),
-            next_file: 0,
+            next_file: lane.first_file(),
             last_state: 0,
             allows_state_entries: false,
             starved: false,
@@ -341,14 +295,13 @@ impl<D: Disk> JournalState<D> {
             spare_entries: Vec::new(),
             last_sealed: Vec::new(),
             ends: Vec::new(),
-            high_watermarks: PendingHighWatermarks::default(),
             recent: RecentFrames::default(),
             sealed: VecDeque::new(),
         }
     }
 
-    /// Records that frame `sequence` contains a partition state entry.
-    pub(super) fn note_state(&mut self, sequence: u64) {
-        self.last_state = sequence;
+    /// The sequence number of the last frame with an entry.
+    pub(super) fn last_sequence(&self) -> u64 {
+        self.sequence - u64::from(self.frame.is_empty())
     }
 }

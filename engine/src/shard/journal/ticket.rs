@@ -1,16 +1,54 @@
 //! Tickets, which let callers wait until an append is durable.
 
-use std::time::Duration;
-
 use super::frame_times::FrameTimes;
 use super::state::Journal;
 use crate::base::Signal;
 use crate::io::Disk;
+use crate::journal::{Lane, PerLane};
 
-/// The sequence number of the journal frame that holds an entry. The entry may be acknowledged once
-/// [`Journal::durable`] has reached its ticket.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Ticket(pub u64);
+/// The journal frames that hold a set of entries: the sequence number of the last one in each lane, or 0 if there is
+/// none. The entries may be acknowledged once [`Journal::durable`] covers their ticket.
+///
+/// Tickets have no order, because the lanes advance independently.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Ticket(PerLane<u64>);
+
+impl Ticket {
+    /// Covers every ticket.
+    pub const MAX: Ticket = Ticket(PerLane([u64::MAX; 2]));
+
+    /// The ticket of one frame.
+    #[must_use]
+    pub fn new(lane: Lane, sequence: u64) -> Ticket {
+        let mut ticket = Ticket::default();
+        ticket.0[lane] = sequence;
+        ticket
+    }
+
+    /// The sequence number of the last frame in `lane`.
+    #[must_use]
+    pub fn sequence(self, lane: Lane) -> u64 {
+        self.0[lane]
+    }
+
+    /// Whether this ticket has reached `other` in both lanes.
+    #[must_use]
+    pub fn covers(self, other: Ticket) -> bool {
+        self.lane_behind(other).is_none()
+    }
+
+    /// The first lane in which this ticket has not reached `other`.
+    #[must_use]
+    pub fn lane_behind(self, other: Ticket) -> Option<Lane> {
+        Lane::ALL.into_iter().find(|&lane| self.0[lane] < other.0[lane])
+    }
+
+    /// The lowest ticket that covers both.
+    #[must_use]
+    pub fn max(self, other: Ticket) -> Ticket {
+        Ticket(PerLane::from_fn(|lane| self.0[lane].max(other.0[lane])))
+    }
+}
 
 /// The core's journal failed. Nothing is acknowledged until the shard finds a writable journal file, which it attempts
 /// every second. Pending appends may still become durable then.
@@ -23,11 +61,7 @@ impl<D: Disk> Journal<D> {
     pub(in crate::shard) async fn drain(&self) {
         loop {
             let wait = self.env.signals.committed.wait();
-            let drained = {
-                let state = self.state.borrow();
-                state.frame.is_empty() && self.durable.get() + 1 == state.sequence
-            };
-            if drained || self.health.is_offline() {
+            if self.durable().covers(self.last_ticket()) || self.health.is_offline() {
                 return;
             }
             self.env.signals.commit_wakeup.notify();
@@ -50,27 +84,25 @@ impl<D: Disk> Journal<D> {
     /// The ticket that covers everything appended so far.
     #[must_use]
     pub fn last_ticket(&self) -> Ticket {
-        let state = self.state.borrow();
-        Ticket(if state.frame.is_empty() { state.sequence - 1 } else { state.sequence })
+        Ticket(PerLane::from_fn(|lane| self.state(lane).last_sequence()))
     }
 
-    /// The highest ticket that may be acknowledged. All lower tickets may be acknowledged too.
+    /// The ticket that covers everything appended to one lane so far.
+    #[must_use]
+    pub fn last_ticket_in(&self, lane: Lane) -> Ticket {
+        Ticket::new(lane, self.state(lane).last_sequence())
+    }
+
+    /// The ticket that covers all entries that may be acknowledged.
     #[must_use]
     pub fn durable(&self) -> Ticket {
-        Ticket(self.durable.get())
+        Ticket(PerLane::from_fn(|lane| self.acknowledged(lane)))
     }
 
     /// Notified after every group commit, and when the shard goes offline.
     #[must_use]
     pub fn durable_signal(&self) -> &Signal {
         &self.env.signals.committed
-    }
-
-    /// How long the oldest unacknowledged frame has been waiting for the disk, or zero if there is none.
-    #[must_use]
-    pub fn oldest_frame_age(&self) -> Duration {
-        let oldest = self.oldest_in_flight();
-        oldest.map_or(Duration::ZERO, |oldest| self.env.disk.now().since(oldest))
     }
 
     /// Waits until `ticket` may be acknowledged.
@@ -80,7 +112,7 @@ impl<D: Disk> Journal<D> {
     pub async fn until_durable(&self, ticket: Ticket) -> Result<(), Offline> {
         loop {
             let wait = self.env.signals.committed.wait();
-            if self.durable() >= ticket {
+            if self.durable().covers(ticket) {
                 return Ok(());
             }
             if self.health.is_offline() {
@@ -95,17 +127,18 @@ impl<D: Disk> Journal<D> {
     pub async fn until_eventually_durable(&self, ticket: Ticket) {
         loop {
             let wait = self.env.signals.committed.wait();
-            if self.durable() >= ticket {
+            if self.durable().covers(ticket) {
                 return;
             }
             wait.await;
         }
     }
 
-    /// The commit timestamps of a ticket's frame. `None` if the frame is not durable yet or is too old to be tracked.
+    /// The commit timestamps of a ticket's frame, preferring the durable lane. `None` if the frame is not acknowledged
+    /// yet or is too old to be tracked.
     #[must_use]
     pub fn frame_times(&self, ticket: Ticket) -> Option<FrameTimes> {
-        let times = self.times_of(ticket.0);
-        (times.ticket == ticket.0 && ticket.0 > 0).then_some(times)
+        let lane = Ticket::default().lane_behind(ticket)?;
+        self.state(lane).recent.get(ticket.sequence(lane))
     }
 }

@@ -8,6 +8,7 @@ use rustc_hash::FxHashMap;
 
 use crate::base::{LeaderEpoch, PartitionKey};
 use crate::io::{Disk, FileName};
+use crate::journal::Lane;
 use crate::log::names::SegmentFile;
 use crate::partition::assignment::Role;
 use crate::partition::hosted::{Partition, SharedSettings};
@@ -111,6 +112,12 @@ impl<D: Disk> PartitionTable<D> {
     #[must_use]
     pub fn leader_epoch(&self, key: PartitionKey) -> Option<LeaderEpoch> {
         self.state.borrow().by_key(key).map(|partition| partition.leader_epoch)
+    }
+
+    /// The journal lane that holds a partition's latest entries.
+    #[must_use]
+    pub fn lane(&self, key: PartitionKey) -> Lane {
+        self.state.borrow().by_key(key).map_or(Lane::Durable, |partition| partition.lane)
     }
 
     /// Borrows the partitions. The borrow must end before the next await.

@@ -1,11 +1,10 @@
 //! Reads by way of the system's memory: who does the work, and who has the buffer meanwhile.
 
 use std::path::{Path, PathBuf};
-use std::pin::pin;
 use std::time::Duration;
 
-use engine::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
-use futures_util::future::{join, poll_immediate};
+use engine::io::{Disk, FileName, IO_BYTES_MAX, Open};
+use futures_util::future::poll_immediate;
 use store::runtime::sleep;
 use store::{DiskSettings, File, RingDisk, ops_in_flight};
 
@@ -68,23 +67,3 @@ fn a_read_that_is_given_up_keeps_its_buffer_until_the_thread_is_through() {
     });
 }
 
-/// With pages above 4 KiB the two writes share a page, and Linux fails the next flush if they overlap.
-#[test]
-fn a_buffered_write_waits_for_direct_writes_to_the_same_file() {
-    on_executor(real_dir().path(), POOL, |dir| async move {
-        let (disk, file) = sevens(dir.clone()).await;
-        let block = |byte| {
-            let mut buf = disk.take(BLOCK).unwrap();
-            buf.fill(byte);
-            disk.seal(buf, BLOCK)
-        };
-        let second_block = || std::fs::read(dir.join("f")).unwrap()[BLOCK];
-        let mut direct = pin!(disk.write(&file, 0, block(1)));
-        let mut buffered = pin!(disk.write_cached(&file, BLOCK as u64, block(2)));
-        assert!(poll_immediate(&mut direct).await.is_none());
-        assert!(poll_immediate(&mut buffered).await.is_none());
-        assert_eq!(second_block(), 7);
-        assert_eq!(join(direct, buffered).await, (Ok(()), Ok(())));
-        assert_eq!(second_block(), 2);
-    });
-}

@@ -56,7 +56,8 @@ fn mend(frame: &mut [u8]) {
         count += 1;
     }
     let at = at.min(entries.len()) as u32;
-    let mended = FrameHeader::new(INCARNATION, SEQUENCE, header.flush_mark(), at, count, crc);
+    let mended =
+        FrameHeader::new(INCARNATION, SEQUENCE, header.flush_mark(), header.relaxed_mark(), at, count, crc);
     frame[..FRAME_HEADER_BYTES].copy_from_slice(zerocopy::IntoBytes::as_bytes(&mended));
 }
 
