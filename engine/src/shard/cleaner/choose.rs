@@ -14,6 +14,7 @@ use crate::log::cleaner::{CleanLimits, Cleanable, CompactionInputs, Throttle, cl
 use crate::log::scan::{CorruptBatch, HeaderScanner, Step};
 use crate::partition::hosted::{Partition, QuiesceState};
 use crate::record::HEADER_BYTES;
+use crate::shard::backlog::read::Unreadable;
 use crate::shard::fetched::FetchError;
 use crate::shard::space::admission::SpaceLevel;
 
@@ -89,13 +90,27 @@ impl<D: Disk> Cleaner<D> {
     }
 
     async fn compact(&self, target: &CompactionTarget, throttle: &mut Throttle) {
+        // A topic that has become compacted may have a backlog, and compaction reads whole files. The backfill can be
+        // long, so it runs without the lock and the target is chosen again afterwards.
+        if self.table.borrow().by_key(target.key).is_some_and(|p| !p.deferred.is_empty()) {
+            if let Err(error) = self.backfiller.backfill_partition(target.slot, Unreadable::Fail).await {
+                self.handle_compaction_error(target, error.into()).await;
+            }
+            self.env.signals.ticked.wait().await;
+            return;
+        }
         if self.table.try_lock_closed_segments(target.key) != Some(target.slot) {
             // Retention is using the partition and will finish shortly.
             self.env.signals.ticked.wait().await;
             return;
         }
         let _cleaning = CleaningGuard::begin(self, target.slot);
-        let Err(error) = self.run_compaction_round(target, throttle).await else { return };
+        if let Err(error) = self.run_compaction_round(target, throttle).await {
+            self.handle_compaction_error(target, error).await;
+        }
+    }
+
+    async fn handle_compaction_error(&self, target: &CompactionTarget, error: CleanError) {
         if matches!(error, CleanError::Interrupted) {
             return;
         }

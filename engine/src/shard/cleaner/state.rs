@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use crate::config::CleanerSettings;
 use crate::io::Disk;
+use crate::shard::backfill::state::Backfiller;
 use crate::shard::buffer::state::WriteBuffer;
 use crate::shard::checkpoint::state::Checkpointer;
 use crate::shard::clock::state::ShardClock;
@@ -32,6 +33,7 @@ pub struct Cleaner<D: Disk> {
     pub(super) verifier: Rc<SegmentVerifier<D>>,
     pub(super) reader: Rc<LogReader<D>>,
     pub(super) checkpointer: Rc<Checkpointer<D>>,
+    pub(super) backfiller: Rc<Backfiller<D>>,
     pub(super) settings: Cell<CleanerSettings>,
     /// A partition is being compacted.
     pub(super) cleaning: Cell<bool>,
@@ -52,6 +54,7 @@ impl<D: Disk> Cleaner<D> {
         verifier: &Rc<SegmentVerifier<D>>,
         reader: &Rc<LogReader<D>>,
         checkpointer: &Rc<Checkpointer<D>>,
+        backfiller: &Rc<Backfiller<D>>,
     ) -> Rc<Self> {
         Rc::new(Cleaner {
             env: Rc::clone(env),
@@ -66,6 +69,7 @@ impl<D: Disk> Cleaner<D> {
             verifier: Rc::clone(verifier),
             reader: Rc::clone(reader),
             checkpointer: Rc::clone(checkpointer),
+            backfiller: Rc::clone(backfiller),
             settings: Cell::default(),
             cleaning: Cell::new(false),
         })

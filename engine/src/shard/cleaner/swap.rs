@@ -152,6 +152,8 @@ pub(crate) async fn recover_swaps<D: Disk>(
         if state.segments.replace(segment, swap.end) {
             clear_corrupt_ranges(&mut state.corrupt_ranges, &swap);
             state.aborted.forget(swap.base, swap.end);
+            // The checkpoint may predate the backfill of the replaced segments.
+            state.deferred.remove_segments(swap.base..swap.end);
             state.gaps = true;
             rename_files(disk, &swap).await?;
             tracing::info!(topic = topic_name(swap.key), partition = %swap.key, base = swap.base.0, "finished installing a compacted segment during recovery");

@@ -11,6 +11,7 @@ use crate::io::{Disk, FileName};
 use crate::partition::assignment::HostedPartition;
 use crate::partition::hosted::{Partition, QuiesceState};
 use crate::partition::stored::PartitionState;
+use crate::shard::backlog::read::Unreadable;
 use crate::shard::quiesce_error::QuiesceError;
 
 /// A token for a partition that stays quiesced until its move is completed or aborted.
@@ -37,7 +38,7 @@ impl<D: Disk> PartitionHost<D> {
         &self,
         key: PartitionKey,
     ) -> Result<(QuiescedPartition, PartitionHandover), QuiesceError> {
-        let slot = self.quiescer.quiesce(key).await?;
+        let slot = self.quiesce_without_backlog(key).await?;
         let handover = {
             let mut table = self.table.borrow_mut();
             // A timed-out write may still complete and only this core knows about it, so it prevents the move.
@@ -53,6 +54,17 @@ impl<D: Disk> PartitionHost<D> {
             self.quiescer.end_quiesce(slot);
         }
         handover.map(|handover| (QuiescedPartition(slot), handover)).ok_or(QuiesceError::Offline)
+    }
+
+    /// Quiesces a partition and completes its segments, because its new core cannot read this core's journal.
+    async fn quiesce_without_backlog(&self, key: PartitionKey) -> Result<u32, QuiesceError> {
+        // Copy most of the backlog while appends continue.
+        let slot = self.table.borrow().slot(key).ok_or(QuiesceError::UnknownPartition)?;
+        self.backfiller.backfill_partition(slot, Unreadable::Fail).await?;
+        let slot = self.quiescer.quiesce(key).await?;
+        let backfilled = self.backfiller.backfill_locked(slot, Unreadable::Fail).await;
+        backfilled.inspect_err(|_| self.quiescer.end_quiesce(slot))?;
+        Ok(slot)
     }
 
     /// Takes over a partition from another core. On return the partition's state is durable in this core's journal. The

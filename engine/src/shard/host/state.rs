@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use crate::io::Disk;
+use crate::shard::backfill::state::Backfiller;
 use crate::shard::buffer::state::WriteBuffer;
 use crate::shard::checkpoint::state::Checkpointer;
 use crate::shard::clock::state::ShardClock;
@@ -30,6 +31,7 @@ pub struct PartitionHost<D: Disk> {
     pub(super) checkpointer: Rc<Checkpointer<D>>,
     pub(super) quiescer: Rc<Quiescer<D>>,
     pub(super) copier: Rc<SegmentCopier<D>>,
+    pub(super) backfiller: Rc<Backfiller<D>>,
 }
 
 impl<D: Disk> PartitionHost<D> {
@@ -47,6 +49,7 @@ impl<D: Disk> PartitionHost<D> {
         checkpointer: &Rc<Checkpointer<D>>,
         quiescer: &Rc<Quiescer<D>>,
         copier: &Rc<SegmentCopier<D>>,
+        backfiller: &Rc<Backfiller<D>>,
     ) -> Rc<Self> {
         Rc::new(PartitionHost {
             env: Rc::clone(env),
@@ -61,6 +64,7 @@ impl<D: Disk> PartitionHost<D> {
             checkpointer: Rc::clone(checkpointer),
             quiescer: Rc::clone(quiescer),
             copier: Rc::clone(copier),
+            backfiller: Rc::clone(backfiller),
         })
     }
 }

@@ -4,7 +4,7 @@ use super::report::RecoveryReport;
 use super::state::Recovery;
 use crate::base::{Bug, CoreId, Now, Offset, planted};
 use crate::io::{Disk, DiskResult};
-use crate::journal::{BatchPlacement, EntryKind, HighWatermarkEntry, JournalEntry, LogEnd};
+use crate::journal::{BatchPlacement, EntryKind, HighWatermarkEntry, JournalEntry, Lane, LogEnd};
 use crate::log::segments::{Applied, BatchLocation};
 use crate::partition::hosted::Partition;
 use crate::partition::tail::{TailBatch, TailBatchLayout};
@@ -13,7 +13,23 @@ use crate::shard::commit::extents::recover_extent;
 use crate::shard::env::ShardEnv;
 use crate::shard::journal::flight::slices_of;
 
+/// Identifies the frame that an entry comes from.
+#[derive(Clone, Copy)]
+pub(super) struct FrameOrigin {
+    pub(super) core: CoreId,
+    pub(super) lane: Lane,
+    pub(super) sequence: u64,
+}
+
 impl<D: Disk> Recovery<D> {
+    /// Whether unflushed frames of `lane` explain a gap in a partition's log. The durable lane has such frames only if
+    /// a release without lanes wrote it.
+    fn is_unflushed_loss(&self, lane: Lane, partition: &Partition<D>) -> bool {
+        // The topic may have become durable since its records entered the relaxed lane.
+        let has_no_other_cause = lane == Lane::Relaxed && self.report.frames_corrupt == 0;
+        self.lost_unflushed[lane] && (partition.settings.is_relaxed() || has_no_other_cause)
+    }
+
     /// Whether an entry in a frame above the flush mark may be applied. An extent qualifies only if its blocks reached
     /// the segment. If they did not, the partition's log ends before that extent.
     pub(super) async fn is_entry_complete(
@@ -23,7 +39,7 @@ impl<D: Disk> Recovery<D> {
     ) -> DiskResult<bool> {
         let place = &entry.place;
         let Some(extent) = entry.extent() else { return Ok(true) };
-        if self.ended.contains(&place.key) || !self.continues_log(core, place) {
+        if self.ended.contains_key(&place.key) || !self.continues_log(core, place) {
             return Ok(true);
         }
         self.report.extents_read += 1;
@@ -32,7 +48,7 @@ impl<D: Disk> Recovery<D> {
             return Ok(true);
         }
         self.report.extents_torn += 1;
-        self.ended.insert(place.key);
+        self.ended.insert(place.key, Lane::Durable);
         Ok(false)
     }
 
@@ -50,7 +66,8 @@ impl<D: Disk> Recovery<D> {
 
     /// Checks a log end offset that a frame recorded for the frame before it. A recovered log that ends earlier has
     /// lost records in a corrupt or unflushed frame.
-    pub(super) fn check_log_end(&mut self, core: CoreId, sequence: u64, recorded: &LogEnd) {
+    pub(super) fn check_log_end(&mut self, origin: FrameOrigin, recorded: &LogEnd) {
+        let FrameOrigin { core, lane, sequence } = origin;
         let key = recorded.key();
         let Some(owner) = self.owner.get(&key) else { return };
         let is_from_other_core = self.old_owner.get(&key).is_some_and(|old| *old != core);
@@ -59,11 +76,11 @@ impl<D: Disk> Recovery<D> {
         let Some(partition) = table.partition(slot) else { return };
         let end = if is_from_other_core { Offset(i64::MAX) } else { partition.head.end() };
         let is_recovered = (recorded.generation(), recorded.end()) <= (partition.generation, end);
-        if is_recovered || partition.quarantined || self.ended.contains(&key) {
+        if is_recovered || partition.quarantined || self.ended.contains_key(&key) {
             return;
         }
-        if self.report.frames_unflushed > 0 && partition.settings.is_relaxed() {
-            self.ended.insert(key);
+        if self.is_unflushed_loss(lane, partition) {
+            self.ended.insert(key, lane);
         } else {
             quarantine(&self.shards[owner].inner.env, partition, sequence, &mut self.report);
         }
@@ -80,15 +97,10 @@ impl<D: Disk> Recovery<D> {
         }
     }
 
-    /// Applies an entry, unless its partition already has it or the entry does not continue the partition's log. The
-    /// entry comes from frame `sequence` in the journal of `core`, and `chunks` holds that frame's bytes.
-    pub(super) fn apply(
-        &mut self,
-        core: CoreId,
-        sequence: u64,
-        entry: &JournalEntry<'_>,
-        chunks: &[D::Chunk],
-    ) {
+    /// Applies an entry, unless its partition already has it or the entry does not continue the partition's log.
+    /// `chunks` holds the bytes of the entry's frame.
+    pub(super) fn apply(&mut self, origin: FrameOrigin, entry: &JournalEntry<'_>, chunks: &[D::Chunk]) {
+        let FrameOrigin { core, lane, sequence } = origin;
         let place = &entry.place;
         let Some(owner) = self.owner.get(&place.key) else { return };
         // Only the journal of the core that stored the partition's state may extend its log.
@@ -111,12 +123,14 @@ impl<D: Disk> Recovery<D> {
             // This also applies to a quarantined partition, so that deleted records stay deleted.
             if place.base_offset <= partition.head.end() {
                 partition.offsets.raise_log_start(place.base_offset);
-            } else if self.report.frames_unflushed > 0 && partition.settings.is_relaxed() {
+            } else if let Some(lost) =
+                Lane::ALL.into_iter().find(|lane| self.is_unflushed_loss(*lane, partition))
+            {
                 // The deleted records were never flushed and are lost. Keep the maximum, because of two concurrent
                 // deletions the later one may have the lower offset.
                 let start = self.resume_offsets.entry(place.key).or_default();
                 *start = place.base_offset.max(*start);
-                self.ended.insert(place.key);
+                self.ended.insert(place.key, lost);
             } else {
                 partition.offsets.raise_log_start(partition.head.end());
                 // Consumers could see offsets up to this one, so appending below it would reuse offsets.
@@ -126,7 +140,10 @@ impl<D: Disk> Recovery<D> {
             }
             return;
         }
-        if partition.quarantined || self.ended.contains(&place.key) {
+        // A durable batch after lost relaxed ones was acknowledged, so it must not be dropped silently.
+        if partition.quarantined
+            || self.ended.get(&place.key).is_some_and(|lost| *lost == Lane::Durable || lane == Lane::Relaxed)
+        {
             return;
         }
         let Some(header) = entry.header() else { return };
@@ -139,8 +156,8 @@ impl<D: Disk> Recovery<D> {
             Some(Ok(Applied::Already)) => return,
             Some(Ok(_)) => partition.offsets.append_to(partition.head.end()),
             // Earlier batches of this relaxed topic were never flushed and are lost.
-            Some(Err(_)) if self.report.frames_unflushed > 0 && partition.settings.is_relaxed() => {
-                self.ended.insert(place.key);
+            Some(Err(_)) if self.is_unflushed_loss(lane, partition) => {
+                self.ended.insert(place.key, lane);
                 return;
             }
             Some(Err(_)) | None => {
@@ -163,6 +180,8 @@ impl<D: Disk> Recovery<D> {
         } else {
             TailBatchLayout::Whole
         };
+        // Sequence numbers of different lanes and cores are not comparable.
+        let commit = self.report.frames;
         partition.on_durable(TailBatch {
             base_offset: place.base_offset,
             last_offset: place.last_offset,
@@ -170,11 +189,12 @@ impl<D: Disk> Recovery<D> {
             segment: place.segment,
             position: place.position as u32,
             bytes: bytes as u32,
-            sequence,
+            sequence: commit,
+            source: None,
             slices: slices_of(chunks, entry.at, entry.payload.len()),
             layout: held,
         });
-        shard.inner.buffer.add_frame(sequence, Vec::new(), bytes);
+        shard.inner.buffer.add_frame(commit, Vec::new(), bytes);
         shard.inner.buffer.mark_dirty(&mut table, slot);
         shard.inner.buffer.force(0, [slot]);
         self.report.batches += 1;

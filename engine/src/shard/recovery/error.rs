@@ -2,6 +2,7 @@
 
 use crate::base::CoreId;
 use crate::io::{DiskError, DiskFault, FileName};
+use crate::journal::Lane;
 
 /// Why recovery failed. No data was changed, so the operator can restore files and start the broker again.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -25,6 +26,8 @@ pub enum RecoveryError {
     JournalGap {
         /// The core that owns the journal.
         core: CoreId,
+        /// The lane with the gap.
+        lane: Lane,
         /// The last frame that the checkpoint covers.
         included: u64,
         /// The first frame found after the gap.
@@ -36,6 +39,12 @@ pub enum RecoveryError {
              start without the records stored only in that file"
     )]
     JournalHeader(FileName),
+    /// A journal file of the backlog is missing. Backfill would make the loss of its records permanent.
+    #[error(
+        "{0} is missing, and holds records that are not in their segments yet: restore the file, or create an empty \
+         one to start without those records"
+    )]
+    MissingBacklog(FileName),
     /// The file uses a newer format than this version supports.
     #[error("{0} has a newer format: use the version of Ringlog that wrote it")]
     NewerFormat(FileName),
@@ -61,6 +70,7 @@ impl LossPolicy {
                 RecoveryError::Disk(error) => error.fault == DiskFault::Io,
                 RecoveryError::NoCheckpoint(_)
                 | RecoveryError::JournalGap { .. }
+                | RecoveryError::MissingBacklog(_)
                 | RecoveryError::JournalHeader(_) => true,
                 RecoveryError::NewerFormat(_) => false,
             }

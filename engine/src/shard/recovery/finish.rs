@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use rustc_hash::FxHashMap;
 
+use super::numbering::restart_lanes;
 use super::removed_cores;
 use super::replay::set_aside_name;
 use super::state::Recovery;
 use crate::base::{CoreId, Offset, PartitionKey};
 use crate::io::{Disk, DiskResult, FileName};
-use crate::journal::next_incarnation;
+use crate::journal::{Lane, PerLane};
 use crate::log::names::SegmentFile;
 use crate::partition::segment_writer::ActiveSegment;
 use crate::partition::stored::PartitionState;
@@ -40,6 +41,7 @@ impl<D: Disk> Recovery<D> {
                     partition.written.drop_before(base);
                     partition.segment = ActiveSegment::new(base);
                 }
+                partition.deferred.clip(&partition.written);
             }
         }
     }
@@ -95,24 +97,20 @@ impl<D: Disk> Recovery<D> {
             leaving.entry(*old_core).or_default().push(partition.to_state());
             partition.generation += 1;
         }
-        // The header that marks frames as abandoned may be set aside, fail or be unreadable at the next start. So skip
-        // enough sequence numbers to cover all such frames: each is in a file whose first sequence number is known.
         let skips = self.has_abandoned_frames || !self.corrupt_files.is_empty();
-        let skipped = if skips { self.frames_max } else { 0 };
-        let next = self.sequence_max + skipped + 1;
-        // Skip one incarnation, because frames whose file header was never flushed may still carry it.
-        self.incarnation_max = next_incarnation(self.incarnation_max, 0);
-        for shard in self.shards.values() {
-            shard.inner.journal.restart_at(next, self.incarnation_max);
-        }
+        let positions = PerLane::from_fn(|lane| self.numbering[lane].restart(skips));
+        self.shards.values().for_each(|shard| restart_lanes(shard, positions));
         let moved = !leaving.is_empty();
         self.checkpoint_all(&leaving).await?;
         // Overwrite the older checkpoint too if falling back to it would be unsafe. It must not depend on files that
         // compaction replaced, on a journal file that is set aside, or on a frame that is abandoned or lacks its
         // extents, because the next journal file implies that all frames before its first are durable. Nor may it
         // expose a partition state newer than the one from which that partition now continues on another core.
-        let torn = self.sequence_reached < self.sequence_max || self.report.extents_torn > 0;
-        if moved || torn || self.has_orphaned_states || !self.swaps.is_empty() || skips {
+        let torn =
+            Lane::ALL.iter().any(|lane| self.numbering[*lane].leaves_gap()) || self.report.extents_torn > 0;
+        // A retained journal file can be released only when neither checkpoint lists it.
+        let had_backlog = self.old_checkpoints.values().any(|checkpoint| !checkpoint.retained.is_empty());
+        if moved || torn || had_backlog || self.has_orphaned_states || !self.swaps.is_empty() || skips {
             self.checkpoint_all(&leaving).await?;
         }
         if moved {
@@ -126,16 +124,18 @@ impl<D: Disk> Recovery<D> {
         }
         for core in self.removed_cores() {
             let generation = self.old_checkpoints[&core].generation;
-            removed_cores::write_empty_checkpoints(&self.disk, core, generation, next, self.incarnation_max)
-                .await?;
+            removed_cores::write_empty_checkpoints(&self.disk, core, generation, positions).await?;
         }
         for file in &self.corrupt_files {
             let Some(dir) = file.parent() else { continue };
             self.disk.rename(file, &set_aside_name(file)).await?;
             self.disk.sync_dir(&dir).await?;
         }
-        for core in self.removed_cores().filter(|core| !self.has_set_aside_files(*core)) {
-            removed_cores::remove(&self.disk, core).await?;
+        for core in self.removed_cores() {
+            removed_cores::remove_journal(&self.disk, core).await?;
+            if !self.has_set_aside_files(core) {
+                self.disk.remove(&FileName::core_dir(core)).await?;
+            }
         }
         Ok(())
     }

@@ -5,18 +5,26 @@
 //! | `ownership` | checks whether each core can recover independently |
 //! | `recover` | entry points; replays journals into segments |
 //! | `state` | the in-memory state of a recovery |
-//! | `replay` | reads a core's frames in sequence order |
+//! | `coverage` | the frames and files that a checkpoint makes unnecessary to read |
+//! | `merge` | merges the frames of a core's two lanes |
+//! | `replay` | reads one lane's frames in sequence order |
 //! | `replay_file` | reads one journal file, working around unreadable blocks |
 //! | `stabilize` | ensures that later starts read the same journal contents |
 //! | `apply` | applies a journal entry to its partition |
+//! | `backlog` | restores the backlog, and backfills partitions that change cores |
+//! | `numbering` | chooses the sequence number and incarnation with which a lane continues |
 //! | `finish` | writes new checkpoints and sets corrupt files aside |
 //! | `removed_cores` | cleans up after the core count is reduced |
 //! | `report` | the summary of a recovery |
 //! | `error` | recovery errors and their remedies |
 
 mod apply;
+mod backlog;
+pub(super) mod coverage;
 pub(super) mod error;
 mod finish;
+pub(super) mod merge;
+mod numbering;
 mod ownership;
 pub(super) mod recover;
 pub(super) mod removed_cores;

@@ -1,7 +1,8 @@
 //! Replays the journals into the segments, then writes checkpoints that supersede the journals.
 //!
 //! Recovery reads checkpoints, journals and directory listings. From segments it reads only the extents above the flush
-//! mark, which amount to one or two frames. Its cost therefore depends on the journal size, not on the data size.
+//! mark, which amount to one or two frames. Its cost therefore depends on the journal size, not on the data or the
+//! backlog.
 //!
 //! An extent that fails verification was never acknowledged, and neither was any later batch of its partition, so that
 //! partition's log alone ends there. An unreadable extent is kept. Entries that the checkpoint already includes are
@@ -10,15 +11,17 @@
 //! Cores recover their own journals in parallel and keep the resulting shard. This requires every partition to be
 //! stored with the core that owns it, which `ownership` checks. Otherwise all journals are first replayed together.
 
+use super::apply::FrameOrigin;
 use super::error::{LossPolicy, RecoveryError};
+use super::merge::JournalReader;
 use super::ownership::{can_recover_independently, read_checkpoints};
-use super::replay::{CheckpointCoverage, FrameReader, ReadFrame, set_aside_name};
+use super::replay::{ReadFrame, ReplayEnd, set_aside_name};
 use super::replay_file::SkippedBlocks;
 use super::report::RecoveryReport;
 use super::state::Recovery;
 use crate::base::{CoreId, Now, PartitionKey};
 use crate::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, WRITER_SHARE};
-use crate::journal::file_number;
+use crate::journal::{Lane, PerLane, file_number};
 use crate::partition::assignment::HostedPartition;
 use crate::shard::checkpoint::format::{CHECKPOINT_BYTES_MAX, file_name};
 use crate::shard::checkpoint::newest::{NewestCheckpoint, newest};
@@ -109,6 +112,7 @@ pub async fn prepare_recovery<D: Disk>(
 
 impl<D: Disk> Recovery<D> {
     async fn run(&mut self, policy: LossPolicy) -> Result<(), RecoveryError> {
+        self.check_retained_files(policy).await?;
         for watermark in self
             .old_checkpoints
             .values_mut()
@@ -120,23 +124,7 @@ impl<D: Disk> Recovery<D> {
         // A state entry supersedes its partition's earlier entries in every journal, so collect them all first.
         let mut readers = Vec::new();
         for core in self.old_checkpoints.keys().copied().collect::<Vec<_>>() {
-            let included = CheckpointCoverage {
-                up_to: self.old_checkpoints[&core].included,
-                may_be_older: self.on_older_checkpoint.contains(&core),
-            };
-            let mut reader = FrameReader::open_with(&self.disk, core, included, policy).await?;
-            reader.rewrite_headers().await?;
-            let states = reader.states().await?;
-            if !states.is_empty() {
-                reader.rewrite_unflushed_states().await?;
-            }
-            for unreadable in reader.set_aside_unreadable().await? {
-                self.report_skipped(&unreadable);
-                self.cores_with_corrupt_files.insert(core);
-                self.has_abandoned_frames = true;
-            }
-            self.apply_states(core, states);
-            readers.push((core, reader));
+            readers.push((core, self.open_journal(core, policy).await?));
         }
         for (core, reader) in readers {
             self.replay(core, reader).await?;
@@ -148,35 +136,58 @@ impl<D: Disk> Recovery<D> {
         self.quarantine_after_loss();
         self.roll_emptied_logs();
         self.remove_truncated_segments().await?;
+        self.restore_backlog().await?;
         self.checkpoint().await?;
         Ok(())
     }
 
-    /// Replays one old core's journal in sequence order.
-    async fn replay(&mut self, core: CoreId, mut reader: FrameReader<D>) -> Result<(), RecoveryError> {
-        let included = self.old_checkpoints[&core].included;
-        let mut reached = included;
-        while let Some(frame) = reader.next().await? {
+    /// Opens one old core's journal, stabilizes it and applies its state entries.
+    async fn open_journal(
+        &mut self,
+        core: CoreId,
+        policy: LossPolicy,
+    ) -> Result<JournalReader<D>, RecoveryError> {
+        let mut reader = JournalReader::open(&self.disk, core, &self.coverage[&core], policy).await?;
+        for lane in &reader.lanes.0 {
+            lane.rewrite_headers().await?;
+        }
+        let states = reader.states().await?;
+        if !states.is_empty() {
+            reader.lanes[Lane::Durable].rewrite_unflushed_states().await?;
+        }
+        for lane in &mut reader.lanes.0 {
+            for unreadable in lane.set_aside_unreadable().await? {
+                self.report_skipped(&unreadable);
+                self.cores_with_corrupt_files.insert(core);
+                self.has_abandoned_frames = true;
+            }
+        }
+        self.apply_states(core, states);
+        Ok(reader)
+    }
+
+    /// Replays one old core's journal.
+    async fn replay(&mut self, core: CoreId, mut reader: JournalReader<D>) -> Result<(), RecoveryError> {
+        let included = self.coverage[&core].up_to;
+        self.lost_unflushed = PerLane::default();
+        while let Some((lane, frame)) = reader.next().await? {
             match frame {
                 ReadFrame::Frame { sequence, view, bytes, is_flushed: proven } => {
-                    if sequence <= included {
-                        continue;
-                    }
-                    reached = sequence;
+                    let origin = FrameOrigin { core, lane, sequence };
                     self.report.frames += 1;
                     let chunks = self.buffer_frame(bytes, proven).await?;
                     for entry in view.entries() {
                         // These end offsets describe the previous frame. If the checkpoint covers that frame it takes
                         // precedence, because the partition may have moved in and out again.
-                        if sequence > included + 1 {
-                            entry.log_ends().iter().for_each(|end| self.check_log_end(core, sequence, end));
+                        if sequence > included[lane] + 1 {
+                            entry.log_ends().iter().for_each(|end| self.check_log_end(origin, end));
                         }
                         entry
                             .high_watermarks()
                             .iter()
                             .for_each(|watermark| self.restore_high_watermark(watermark));
                         if proven || self.is_entry_complete(core, &entry).await? {
-                            self.apply(core, sequence, &entry, &chunks);
+                            self.apply(origin, &entry, &chunks);
                         }
                     }
                 }
@@ -192,10 +203,11 @@ impl<D: Disk> Recovery<D> {
                 }
                 ReadFrame::Unflushed { sequence } => {
                     self.report.frames_unflushed += 1;
+                    self.lost_unflushed[lane] = true;
                     tracing::warn!(
                         core = core.0,
                         sequence,
-                        "lost acknowledged records of relaxed topics that were not flushed before the journal switched files"
+                        "lost acknowledged records of relaxed topics that were not flushed before a power loss"
                     );
                 }
             }
@@ -204,7 +216,15 @@ impl<D: Disk> Recovery<D> {
                 self.write_all().await?;
             }
         }
-        let end = reader.end();
+        for (lane, end) in Lane::ALL.into_iter().zip(reader.end().0) {
+            self.numbering[lane].record(&end);
+            self.record_problems(core, end);
+        }
+        Ok(())
+    }
+
+    /// Reports what the replay of one lane found, and notes the files to set aside.
+    fn record_problems(&mut self, core: CoreId, end: ReplayEnd) {
         self.report.journals += end.files;
         self.report.journals_set_aside += end.files_set_aside;
         if end.files_set_aside > 0 {
@@ -213,10 +233,6 @@ impl<D: Disk> Recovery<D> {
         self.corrupt_files.extend(end.to_set_aside);
         self.report.torn |= end.torn;
         self.has_abandoned_frames |= end.has_abandoned_frames;
-        self.sequence_max = self.sequence_max.max(end.sequence_max);
-        self.sequence_reached = self.sequence_reached.min(reached);
-        self.frames_max = self.frames_max.max(end.frames_max);
-        self.incarnation_max = self.incarnation_max.max(end.incarnation_max);
         for file in end.headers_corrupt {
             tracing::error!(%file, "journal file header is corrupt; reconstructed it from the first frame");
         }
@@ -227,7 +243,6 @@ impl<D: Disk> Recovery<D> {
             self.corrupt_files.insert(skipped.file);
         }
         self.losses.extend(end.loss.map(|loss| (core, loss)));
-        Ok(())
     }
 
     /// Preserves the old journal files and checkpoints after data loss. Intact journal files hold the records after a
@@ -235,7 +250,8 @@ impl<D: Disk> Recovery<D> {
     async fn preserve_after_loss(&mut self) -> DiskResult<()> {
         for &core in self.losses.keys() {
             let names = self.disk.list(&FileName::core_dir(core)).await?.into_iter().map(|entry| entry.name);
-            self.corrupt_files.extend(names.filter(|name| file_number(name.base()).is_some()));
+            let is_replayed = |number| !self.coverage[&core].retained.contains(&number);
+            self.corrupt_files.extend(names.filter(|name| file_number(name.base()).is_some_and(is_replayed)));
             // Copied, not renamed: after a crash here, the next start must detect the same loss.
             for name in [file_name(core, 0), file_name(core, 1)] {
                 match self.disk.read_small(&name, CHECKPOINT_BYTES_MAX as usize).await {

@@ -4,44 +4,45 @@
 //! of the files. An old checkpoint would then depend on journal files that were deleted or set aside, and the broker
 //! could never start again.
 
+use super::numbering::restart_lanes;
 use crate::base::{CoreId, Now};
 use crate::io::{Disk, DiskResult, FileName};
-use crate::journal::file_number;
+use crate::journal::{LANE_GUARD_NAME, LanePosition, PerLane, file_number};
 use crate::shard::components::Shard;
 use crate::shard::settings::CoreState;
 
-/// Replaces both checkpoints of a removed core with empty ones that cover every frame below `next_sequence`.
+/// Replaces both checkpoints of a removed core with empty ones that cover every frame up to `positions`.
 /// `generation` is the generation of the core's newest checkpoint.
 pub(crate) async fn write_empty_checkpoints<D: Disk>(
     disk: &D,
     core: CoreId,
     generation: u64,
-    next_sequence: u64,
-    incarnation: u64,
+    positions: PerLane<Option<LanePosition>>,
 ) -> DiskResult<()> {
     let state = CoreState {
         core,
-        next_sequence,
-        incarnation,
+        next_sequence: 1,
+        incarnation: 0,
         checkpoint_generation: generation,
         partitions: Vec::new(),
     };
     let shard = Shard::assemble(disk.clone(), state, Now::default());
+    restart_lanes(&shard, positions);
     for _ in 0..2 {
         shard.inner.checkpointer.checkpoint_with(&[]).await?;
     }
     Ok(())
 }
 
-/// Deletes the directory of a core whose checkpoints are empty. Journal files are deleted first, because without a
+/// Deletes the journal files of a core whose checkpoints are empty. They must be deleted first, because without a
 /// checkpoint they would look like a journal with a gap at its start.
-pub(crate) async fn remove<D: Disk>(disk: &D, core: CoreId) -> DiskResult<()> {
+pub(crate) async fn remove_journal<D: Disk>(disk: &D, core: CoreId) -> DiskResult<()> {
     let dir = FileName::core_dir(core);
     for entry in disk.list(&dir).await? {
-        if file_number(entry.name.base()).is_some() {
+        let name = entry.name.base();
+        if file_number(name).is_some() || name == LANE_GUARD_NAME {
             disk.remove(&entry.name).await?;
         }
     }
-    disk.sync_dir(&dir).await?;
-    disk.remove(&dir).await
+    disk.sync_dir(&dir).await
 }

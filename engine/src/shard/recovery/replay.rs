@@ -1,4 +1,4 @@
-//! Reads one core's journal frames in sequence order.
+//! Reads the frames of one journal lane in sequence order.
 //!
 //! Only a later flush mark proves that a frame's extents reached their segments. Before such a frame is returned, a
 //! second reader scans ahead until a flush mark covers that frame, usually within two frames, or until the journal
@@ -19,12 +19,13 @@ use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
+use super::coverage::CheckpointCoverage;
 use super::error::{LossPolicy, RecoveryError};
 use super::replay_file::{JournalHeaderState, JournalReadWindow, ReplayFile, SkippedBlocks, open_journal};
 use crate::base::{Bug, CoreId, PartitionKey, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskResult, FileName, Open};
 use crate::journal::{
-    EntryKind, FILE_HEADER_BYTES, FRAME_HEADER_BYTES, FileHeader, FrameHeader, FrameView, ScanEnd,
+    EntryKind, FILE_HEADER_BYTES, FRAME_HEADER_BYTES, FileHeader, FrameHeader, FrameView, Lane, ScanEnd,
     ScanVerdict, classify_scan_end, file_number, next_incarnation,
 };
 use crate::partition::stored::PartitionState;
@@ -39,15 +40,6 @@ pub(crate) fn set_aside_name(file: &FileName) -> FileName {
     file.parent()
         .expect("a journal file has a directory")
         .join(format_args!("{SET_ASIDE_PREFIX}{}", file.base()))
-}
-
-/// The part of the journal that a core's checkpoint covers.
-#[derive(Clone, Copy, Debug)]
-pub struct CheckpointCoverage {
-    /// The sequence number of the last covered frame.
-    pub up_to: u64,
-    /// This may be the older of the two checkpoints, so the newer one may have released journal files for reuse.
-    pub may_be_older: bool,
 }
 
 /// With more unreadable blocks than this in one file, the disk is considered broken.
@@ -83,7 +75,7 @@ pub enum ReadFrame<'a> {
 }
 
 /// The result of `advance`.
-enum ScanStep {
+pub(super) enum ScanStep {
     /// The frame with this sequence number is verified and in the scratch buffer.
     Frame(u64),
     Corrupt {
@@ -94,7 +86,15 @@ enum ScanStep {
     Unflushed(u64),
 }
 
-/// What the reader learned about a journal. It is complete once the last frame has been read.
+impl ScanStep {
+    pub(super) fn sequence(&self) -> u64 {
+        let (ScanStep::Frame(sequence) | ScanStep::Corrupt { sequence, .. } | ScanStep::Unflushed(sequence)) =
+            self;
+        *sequence
+    }
+}
+
+/// What the reader learned about a lane. It is complete once the last frame has been read.
 #[derive(Clone, Debug, Default)]
 pub struct ReplayEnd {
     pub(crate) files: u64,
@@ -104,6 +104,10 @@ pub struct ReplayEnd {
     pub(crate) to_set_aside: Vec<FileName>,
     /// The highest sequence number in any frame or file header, including abandoned frames.
     pub(crate) sequence_max: u64,
+    /// The sequence number of the last frame that is valid or covered by the checkpoint.
+    pub(super) sequence_reached: u64,
+    /// Whether a durable frame showed that acknowledged relaxed frames are missing after that one.
+    has_lost_tail: bool,
     /// The maximum number of frames that fit in one file.
     pub(crate) frames_max: u64,
     pub(crate) incarnation_max: u64,
@@ -137,7 +141,8 @@ impl ReplayEnd {
 
     /// Records a file whose latest header never reached the disk. `header` is reconstructed from its first frame.
     fn record_lost_header(&mut self, file: &FileName, header: FileHeader) {
-        let may_be_late = header.was_unflushed(header.first_sequence() - 1);
+        let may_be_late = Lane::of_incarnation(header.incarnation()) == Lane::Relaxed
+            || header.was_unflushed(header.first_sequence() - 1);
         let files = if may_be_late { &mut self.headers_unflushed } else { &mut self.headers_corrupt };
         files.push(file.clone());
     }
@@ -149,63 +154,63 @@ impl ReplayEnd {
     }
 }
 
-/// Iterates over a core's journal files in incarnation order, and over the frames of each. It flushes the files that it
+/// Iterates over a lane's journal files in incarnation order, and over the frames of each. It flushes the files that it
 /// reads, but only the methods in `stabilize` write to them. The caller logs any problems.
-pub struct FrameReader<D: Disk> {
+pub(super) struct FrameReader<D: Disk> {
     pub(super) disk: D,
     pub(super) files: VecDeque<ReplayFile<D>>,
     /// Whether older journal files exist that did not need to be read.
     pub(super) skipped_older_files: bool,
-    window: JournalReadWindow<D>,
+    window: JournalReadWindow,
     scratch: Vec<u8>,
     /// The position of the next frame in the first of `files`.
     pub(super) position: u64,
     /// The sequence number of the next frame.
     expected: u64,
     pub(super) core: CoreId,
-    /// The frames that the checkpoint covers.
-    included: CheckpointCoverage,
+    pub(super) lane: Lane,
+    /// The last frame that the checkpoint covers.
+    included: u64,
+    /// See [`CheckpointCoverage::may_be_older`].
+    is_on_older_checkpoint: bool,
     policy: LossPolicy,
     pub(super) end: ReplayEnd,
 }
 
 impl<D: Disk> FrameReader<D> {
-    /// Opens the journal of `core`. Files whose frames are all covered by the checkpoint, as described by `included`,
-    /// are skipped.
-    ///
-    /// # Errors
-    /// See [`RecoveryError`].
-    pub async fn open(
+    /// Opens one lane of the journal of `core`. Files whose frames are all covered by the checkpoint are skipped.
+    pub(super) async fn open(
         disk: &D,
         core: CoreId,
-        included: CheckpointCoverage,
-    ) -> Result<FrameReader<D>, RecoveryError> {
-        FrameReader::open_with(disk, core, included, LossPolicy::Refuse).await
-    }
-
-    /// As [`FrameReader::open`], with a choice of what to do about missing frames.
-    pub(super) async fn open_with(
-        disk: &D,
-        core: CoreId,
-        included: CheckpointCoverage,
+        lane: Lane,
+        coverage: &CheckpointCoverage,
         policy: LossPolicy,
     ) -> Result<FrameReader<D>, RecoveryError> {
         let (mut files, mut frames) = (Vec::new(), Vec::new());
-        let up_to = included.up_to;
-        let mut end = ReplayEnd { sequence_max: up_to, flush_mark: up_to, ..ReplayEnd::default() };
+        let up_to = coverage.up_to[lane];
+        let mut end = ReplayEnd {
+            sequence_max: up_to,
+            sequence_reached: up_to,
+            incarnation_max: lane.incarnation_base(),
+            flush_mark: up_to,
+            ..ReplayEnd::default()
+        };
         let entries = disk.list(&FileName::core_dir(core)).await?;
+        let number_in_lane = |name: &str| file_number(name).filter(|number| Lane::of_file(*number) == lane);
         for entry in &entries {
-            let aside =
-                entry.name.base().strip_prefix(SET_ASIDE_PREFIX).filter(|base| file_number(base).is_some());
-            end.files_set_aside += u64::from(aside.is_some());
-            end.to_set_aside
-                .extend(entries.iter().map(|e| &e.name).find(|n| aside == Some(n.base())).cloned());
-            if file_number(entry.name.base()).is_none() {
+            let name = entry.name.base();
+            if let Some(aside) =
+                name.strip_prefix(SET_ASIDE_PREFIX).filter(|name| number_in_lane(name).is_some())
+            {
+                end.files_set_aside += 1;
+                end.to_set_aside.extend(entries.iter().map(|e| &e.name).find(|n| aside == n.base()).cloned());
+            }
+            if number_in_lane(name).is_none_or(|number| coverage.retained.contains(&number)) {
                 continue;
             }
             end.frames_max = end.frames_max.max(entry.len / BLOCK as u64);
             let handle = disk.open(&entry.name, Open::Existing).await?;
-            let opened = match open_journal(disk, core, &entry.name, &handle, policy).await {
+            let opened = match open_journal(disk, core, lane, &entry.name, &handle, policy).await {
                 Ok(opened) => opened,
                 Err(error) => {
                     end.tolerate(policy, error)?;
@@ -267,9 +272,9 @@ impl<D: Disk> FrameReader<D> {
             end.has_abandoned_frames |= files[0].header.first_sequence() == up_to + 1;
             files.pop_front();
         }
-        let passed_older = files.len() < found;
+        let passed_older = files.len() < found || !coverage.retained.is_empty();
         if let Some(first) = files.front().map(|f| f.header.first_sequence()).filter(|f| *f > up_to + 1) {
-            end.tolerate(policy, RecoveryError::JournalGap { core, included: up_to, first })?;
+            end.tolerate(policy, RecoveryError::JournalGap { core, lane, included: up_to, first })?;
         }
         end.files = files.len() as u64;
         let expected = files.front().map_or(up_to + 1, |f| f.header.first_sequence());
@@ -277,12 +282,14 @@ impl<D: Disk> FrameReader<D> {
             disk: disk.clone(),
             files,
             skipped_older_files: passed_older,
-            window: JournalReadWindow::new(),
+            window: JournalReadWindow::default(),
             scratch: Vec::new(),
             position: FILE_HEADER_BYTES,
             expected,
             core,
-            included,
+            lane,
+            included: up_to,
+            is_on_older_checkpoint: coverage.may_be_older,
             policy,
             end,
         })
@@ -290,10 +297,7 @@ impl<D: Disk> FrameReader<D> {
 
     /// Returns each partition's newest state entry after the checkpoint, without advancing the reader. A state entry
     /// supersedes all of its partition's entries with a lower generation, in any journal.
-    ///
-    /// # Errors
-    /// See [`RecoveryError`].
-    pub async fn states(&self) -> Result<Vec<PartitionState>, RecoveryError> {
+    pub(super) async fn states(&self) -> Result<Vec<PartitionState>, RecoveryError> {
         let mut newest: FxHashMap<PartitionKey, PartitionState> = FxHashMap::default();
         // A reconstructed header does not say whether the file contains state entries.
         let has_reconstructed_header = self.end.reconstructed_headers().next().is_some();
@@ -303,7 +307,7 @@ impl<D: Disk> FrameReader<D> {
         let mut ahead = self.fork();
         while let Some(frame) = ahead.next().await? {
             let ReadFrame::Frame { sequence, view, .. } = frame else { continue };
-            if sequence <= self.included.up_to {
+            if sequence <= self.included {
                 continue;
             }
             let mut is_known = true;
@@ -332,35 +336,56 @@ impl<D: Disk> FrameReader<D> {
             disk: self.disk.clone(),
             files: self.files.clone(),
             skipped_older_files: self.skipped_older_files,
-            window: JournalReadWindow::new(),
+            window: JournalReadWindow::default(),
             scratch: Vec::new(),
             position: self.position,
             expected: self.expected,
             core: self.core,
+            lane: self.lane,
             included: self.included,
+            is_on_older_checkpoint: self.is_on_older_checkpoint,
             policy: self.policy,
             end: self.end.clone(),
         }
     }
 
-    /// Returns the summary of the journal. Call it after `next` has returned `None`.
-    #[must_use]
-    pub fn end(self) -> ReplayEnd {
-        self.end
+    /// Returns the next frame, which may be corrupt or lost, or `None` at the end of the lane.
+    pub(super) async fn next(&mut self) -> Result<Option<ReadFrame<'_>>, RecoveryError> {
+        let Some(step) = self.advance().await? else { return Ok(None) };
+        self.frame_of(step).await.map(Some)
     }
 
-    /// Returns the next frame, which may be corrupt or lost, or `None` at the end of the journal.
-    ///
-    /// # Errors
-    /// See [`RecoveryError`].
-    pub async fn next(&mut self) -> Result<Option<ReadFrame<'_>>, RecoveryError> {
-        let sequence = match self.advance().await? {
-            None => return Ok(None),
-            Some(ScanStep::Corrupt { sequence, file, position }) => {
-                return Ok(Some(ReadFrame::Corrupt { sequence, file, position }));
+    /// Advances to the next frame that the checkpoint does not cover.
+    pub(super) async fn advance_past_checkpoint(&mut self) -> Result<Option<ScanStep>, RecoveryError> {
+        loop {
+            let step = self.advance().await?;
+            if step.as_ref().is_none_or(|step| step.sequence() > self.included) {
+                return Ok(step);
             }
-            Some(ScanStep::Unflushed(sequence)) => return Ok(Some(ReadFrame::Unflushed { sequence })),
-            Some(ScanStep::Frame(sequence)) => sequence,
+        }
+    }
+
+    /// The relaxed mark of the frame that was read last.
+    pub(super) fn relaxed_mark(&self) -> u64 {
+        FrameHeader::peek(&self.scratch).map_or(0, |header| header.relaxed_mark())
+    }
+
+    /// Notes, at the end of the lane, that frames up to `sequence` were acknowledged. Reports their loss once.
+    pub(super) fn lost_up_to(&mut self, sequence: u64) -> Option<ScanStep> {
+        let end = &mut self.end;
+        end.sequence_max = end.sequence_max.max(sequence);
+        let is_new = sequence > end.sequence_reached && !std::mem::replace(&mut end.has_lost_tail, true);
+        is_new.then(|| ScanStep::Unflushed(end.sequence_reached + 1))
+    }
+
+    /// Returns the frame of the latest `step`.
+    pub(super) async fn frame_of(&mut self, step: ScanStep) -> Result<ReadFrame<'_>, RecoveryError> {
+        let sequence = match step {
+            ScanStep::Corrupt { sequence, file, position } => {
+                return Ok(ReadFrame::Corrupt { sequence, file, position });
+            }
+            ScanStep::Unflushed(sequence) => return Ok(ReadFrame::Unflushed { sequence }),
+            ScanStep::Frame(sequence) => sequence,
         };
         let incarnation = self.files.front().expect("the first file contains the frame").header.incarnation();
         let view =
@@ -370,12 +395,12 @@ impl<D: Disk> FrameReader<D> {
         }
         let view =
             FrameView::verify(&self.scratch, incarnation, sequence).expect("advance verified the frame");
-        Ok(Some(ReadFrame::Frame {
+        Ok(ReadFrame::Frame {
             sequence,
             view,
             bytes: &self.scratch[..FRAME_HEADER_BYTES + view.header.payload_bytes()],
             is_flushed: sequence <= self.end.flush_mark,
-        }))
+        })
     }
 
     /// Scans ahead until a flush mark covers `sequence` or the journal ends. Returns the highest mark found.
@@ -402,6 +427,7 @@ impl<D: Disk> FrameReader<D> {
             {
                 self.position += view.header.disk_bytes() as u64;
                 self.expected += 1;
+                self.end.sequence_reached = self.end.sequence_reached.max(expected);
                 self.end.sequence_max = self.end.sequence_max.max(expected);
                 self.end.flush_mark = self.end.flush_mark.max(view.header.flush_mark());
                 return Ok(Some(ScanStep::Frame(expected)));
@@ -412,12 +438,12 @@ impl<D: Disk> FrameReader<D> {
             let later = self.look_ahead().await?;
             self.end.flush_mark = self.end.flush_mark.max(later.flush_mark);
             // The first missing frame that the checkpoint does not cover.
-            let missing = expected.max(self.included.up_to + 1);
+            let missing = expected.max(self.included + 1);
             if let Some((position, sequence)) = later.next.filter(|(_, sequence)| *sequence <= missing) {
                 (self.position, self.expected) = (position, sequence);
                 continue;
             }
-            if let Some(next) = self.files.get(1).filter(|_| later.is_reused && self.included.may_be_older) {
+            if let Some(next) = self.files.get(1).filter(|_| later.is_reused && self.is_on_older_checkpoint) {
                 self.end.tolerate(self.policy, self.gap_before(next))?;
             }
             let promised = !self.files.iter().skip(1).any(|later| later.header.was_unflushed(missing));
@@ -462,7 +488,7 @@ impl<D: Disk> FrameReader<D> {
                 }
                 (ScanVerdict::Corrupt, None) => {
                     // The lost newer checkpoint had released the file that contained the frame.
-                    if self.included.may_be_older && self.files.len() > 1 {
+                    if self.is_on_older_checkpoint && self.files.len() > 1 {
                         self.end.tolerate(self.policy, self.gap_before(&self.files[1]))?;
                     }
                     self.next_file("a later file supersedes those blocks");
@@ -480,8 +506,8 @@ impl<D: Disk> FrameReader<D> {
     }
 
     fn gap_before(&self, file: &ReplayFile<D>) -> RecoveryError {
-        let (core, included, first) = (self.core, self.included.up_to, file.header.first_sequence());
-        RecoveryError::JournalGap { core, included, first }
+        let (core, included, first) = (self.core, self.included, file.header.first_sequence());
+        RecoveryError::JournalGap { core, lane: self.lane, included, first }
     }
 
     /// Records whether an abandoned frame follows this file's last needed frame. A read error there is harmless.
@@ -498,7 +524,7 @@ impl<D: Disk> FrameReader<D> {
         self.record_skipped(why);
         self.files.pop_front();
         self.position = FILE_HEADER_BYTES;
-        self.window = JournalReadWindow::new();
+        self.window = JournalReadWindow::default();
         if let Some(file) = self.files.front() {
             self.expected = file.header.first_sequence();
         }

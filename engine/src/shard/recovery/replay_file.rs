@@ -3,7 +3,7 @@
 use super::error::{LossPolicy, RecoveryError};
 use crate::base::CoreId;
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskResult, FileName, IO_BYTES_MAX};
-use crate::journal::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView, may_belong_to_core};
+use crate::journal::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView, Lane, may_belong_to_core};
 
 /// An open journal file that has been written to.
 #[derive(Clone)]
@@ -40,27 +40,24 @@ pub(crate) enum JournalHeaderState {
     UnreadableUnused,
 }
 
-/// Holds the most recently read chunk of a journal file. Only one chunk is kept, because a frame can be larger than the
-/// readers' share of the pool.
-pub(crate) struct JournalReadWindow<D: Disk> {
-    chunk: Option<D::Chunk>,
+/// Holds the most recently read chunk of a journal file. It is copied out of the pool, because several readers are open
+/// at once and a large frame may need the whole pool.
+#[derive(Default)]
+pub(crate) struct JournalReadWindow {
+    chunk: Vec<u8>,
     /// The chunk's position in the file.
     start: u64,
     /// Whether any read of this file hit an unreadable block.
     pub(crate) saw_unreadable: bool,
 }
 
-impl<D: Disk> JournalReadWindow<D> {
-    pub(crate) fn new() -> JournalReadWindow<D> {
-        JournalReadWindow { chunk: None, start: 0, saw_unreadable: false }
-    }
-
+impl JournalReadWindow {
     /// Copies the frame at `position` into `scratch`, or just one block if no frame of the file's incarnation starts
     /// there. If a block is unreadable, returns `Ok(Some(error))` and leaves at most the first block in `scratch`.
     ///
     /// # Errors
     /// A disk error other than an unreadable block.
-    pub(crate) async fn load(
+    pub(crate) async fn load<D: Disk>(
         &mut self,
         disk: &D,
         file: &ReplayFile<D>,
@@ -80,16 +77,12 @@ impl<D: Disk> JournalReadWindow<D> {
         if unreadable.is_some() {
             scratch.truncate(BLOCK);
         }
-        // Replaying a large frame may need all available memory.
-        if bytes > IO_BYTES_MAX {
-            self.chunk = None;
-        }
         Ok(unreadable)
     }
 
     /// Extends `scratch`, which starts at `position`, to `bytes` bytes or the end of the file. Returns
     /// `Ok(Some(error))` at an unreadable block.
-    async fn fill(
+    async fn fill<D: Disk>(
         &mut self,
         disk: &D,
         file: &ReplayFile<D>,
@@ -106,8 +99,6 @@ impl<D: Disk> JournalReadWindow<D> {
             if at >= file.bytes {
                 break;
             }
-            // Release the buffer first, because the next read may wait for its memory.
-            self.chunk = None;
             let chunk = match read_narrowing(disk, &file.handle, at).await? {
                 ChunkRead::Full(chunk) | ChunkRead::Partial(chunk) if chunk.is_empty() => break,
                 ChunkRead::Full(chunk) => chunk,
@@ -120,7 +111,8 @@ impl<D: Disk> JournalReadWindow<D> {
                     return Ok(Some(error));
                 }
             };
-            (self.chunk, self.start) = (Some(chunk), at);
+            chunk[..].clone_into(&mut self.chunk);
+            self.start = at;
         }
         Ok(None)
     }
@@ -128,7 +120,7 @@ impl<D: Disk> JournalReadWindow<D> {
     /// Returns the buffered bytes from file position `at` onward.
     fn buffered_from(&self, at: u64) -> Option<&[u8]> {
         let skip = usize::try_from(at.checked_sub(self.start)?).ok()?;
-        self.chunk.as_deref()?.get(skip..).filter(|buffered| !buffered.is_empty())
+        self.chunk.get(skip..).filter(|buffered| !buffered.is_empty())
     }
 }
 
@@ -169,25 +161,30 @@ async fn read_narrowing<D: Disk>(disk: &D, file: &D::File, at: u64) -> DiskResul
 pub(crate) async fn open_journal<D: Disk>(
     disk: &D,
     core: CoreId,
+    lane: Lane,
     name: &FileName,
     handle: &D::File,
     policy: LossPolicy,
 ) -> Result<JournalHeaderState, RecoveryError> {
+    let is_own =
+        |incarnation| may_belong_to_core(incarnation, core.0) && Lane::of_incarnation(incarnation) == lane;
     let is_corrupt = |block: &[u8]| policy != LossPolicy::Refuse && FileHeader::has_corrupt_version(block);
     let (header, zeros, unreadable) = match disk.read(handle, 0, BLOCK).await {
         Ok(block) if FileHeader::is_newer(&block) && !is_corrupt(&block) => {
             return Err(RecoveryError::NewerFormat(name.clone()));
         }
         Ok(block) => {
-            // A header of another core is a misdirected write.
-            let header = FileHeader::read(&block).filter(|header| header.core() == core.0);
+            // A header of another core or lane is a misdirected write.
+            let header = FileHeader::read(&block).filter(|header| {
+                header.core() == core.0 && Lane::of_incarnation(header.incarnation()) == lane
+            });
             (header, block.iter().all(|b| *b == 0), None)
         }
         Err(error) if error.fault == DiskFault::Io => (None, false, Some(error)),
         Err(error) => return Err(error.into()),
     };
     if let Some(header) = header
-        && !starts_with_later_incarnation(disk, core, handle, header).await?
+        && !starts_with_later_incarnation(disk, handle, header, is_own).await?
     {
         return Ok(JournalHeaderState::Valid(header));
     }
@@ -195,7 +192,7 @@ pub(crate) async fn open_journal<D: Disk>(
         FirstFrame::Bytes(bytes) => bytes,
         FirstFrame::Unreadable(error) => return header.map(JournalHeaderState::Valid).ok_or(error.into()),
     };
-    let claimed = FrameHeader::peek(&bytes).filter(|h| may_belong_to_core(h.incarnation(), core.0));
+    let claimed = FrameHeader::peek(&bytes).filter(|h| is_own(h.incarnation()));
     let frame = claimed.and_then(|h| FrameView::verify(&bytes, h.incarnation(), h.sequence()).ok());
     let no_frame = bytes.len() >= BLOCK && bytes[..BLOCK].iter().all(|b| *b == 0);
     match (header, frame, unreadable) {
@@ -226,13 +223,11 @@ pub(crate) async fn open_journal<D: Disk>(
 /// the cost of skipping a file does not depend on its frame sizes.
 async fn starts_with_later_incarnation<D: Disk>(
     disk: &D,
-    core: CoreId,
     handle: &D::File,
     header: FileHeader,
+    is_own: impl Fn(u64) -> bool,
 ) -> DiskResult<bool> {
-    let is_later = |f: FrameHeader| {
-        f.incarnation() > header.incarnation() && may_belong_to_core(f.incarnation(), core.0)
-    };
+    let is_later = |f: FrameHeader| f.incarnation() > header.incarnation() && is_own(f.incarnation());
     match disk.read(handle, FILE_HEADER_BYTES, BLOCK).await {
         Ok(block) => Ok(FrameHeader::peek(&block).is_some_and(is_later)),
         Err(error) if error.fault == DiskFault::Io => Ok(false),

@@ -10,8 +10,8 @@ use zerocopy::IntoBytes;
 use super::error::RecoveryError;
 use super::replay::{FrameReader, ReadFrame, set_aside_name};
 use super::replay_file::{ReplayFile, SkippedBlocks};
-use crate::io::{Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, write_again};
-use crate::journal::EntryKind;
+use crate::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, write_again};
+use crate::journal::{EntryKind, Lane};
 
 impl<D: Disk> FrameReader<D> {
     /// Rewrites the header of every journal file that has a predecessor. The header determines which frames of older
@@ -21,7 +21,16 @@ impl<D: Disk> FrameReader<D> {
             |file: &&ReplayFile<D>| self.end.reconstructed_headers().all(|other| *other != file.name);
         let successors = self.files.iter().skip(usize::from(!self.skipped_older_files));
         for file in successors.filter(has_own_header) {
-            write_again(&self.disk, &file.handle, 0, file.header.as_bytes()).await?;
+            let header = file.header.as_bytes();
+            if self.lane == Lane::Durable {
+                write_again(&self.disk, &file.handle, 0, header).await?;
+                continue;
+            }
+            // Direct and buffered writes never share a file.
+            let mut block = self.disk.take(BLOCK).unwrap_or_else(|| self.disk.take_beside(BLOCK));
+            block[..BLOCK].fill(0);
+            block[..header.len()].copy_from_slice(header);
+            self.disk.write_durably(&file.handle, 0, self.disk.seal(block, BLOCK)).await?;
         }
         Ok(())
     }

@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashMap;
 
+use super::coverage::{CheckpointCoverage, lane_position};
 use super::error::{LossPolicy, RecoveryError};
+use super::numbering::LaneNumbering;
 use super::report::RecoveryReport;
 use crate::base::{Bug, CoreId, Now, Offset, PartitionKey, planted};
 use crate::io::{Disk, FileName};
+use crate::journal::{Lane, PerLane};
 use crate::partition::assignment::HostedPartition;
 use crate::partition::stored::PartitionState;
 use crate::shard::checkpoint::format::Checkpoint;
@@ -24,26 +27,24 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) owner: FxHashMap<PartitionKey, CoreId>,
     /// The checkpoint of each core whose journal is replayed.
     pub(super) old_checkpoints: BTreeMap<CoreId, Checkpoint>,
-    /// The cores whose newer checkpoint may be lost.
-    pub(super) on_older_checkpoint: BTreeSet<CoreId>,
+    /// The part of each of those journals that is not replayed.
+    pub(super) coverage: BTreeMap<CoreId, CheckpointCoverage>,
     /// The core whose checkpoint or journal each partition was found in.
     pub(super) old_owner: FxHashMap<PartitionKey, CoreId>,
     /// Partitions that a previous owner still lists because a move was interrupted, each with that core.
     pub(super) stale_owners: Vec<(PartitionKey, CoreId)>,
-    pub(super) sequence_max: u64,
-    /// The last replayed sequence number of the core whose journal ends first.
-    pub(super) sequence_reached: u64,
-    /// The maximum number of frames that fit in one journal file.
-    pub(super) frames_max: u64,
+    pub(super) numbering: PerLane<LaneNumbering>,
+    /// Whether each lane of the journal being replayed has lost unflushed frames so far.
+    pub(super) lost_unflushed: PerLane<bool>,
     /// Whether a failed journal file contains abandoned frames, or a file was set aside unread.
     pub(super) has_abandoned_frames: bool,
-    pub(super) incarnation_max: u64,
     /// Corrupt or partly unreadable journal and swap files, which will be set aside.
     pub(super) corrupt_files: BTreeSet<FileName>,
     /// Cores whose directories already contain files that were set aside.
     pub(super) cores_with_corrupt_files: BTreeSet<CoreId>,
     /// Partitions whose log ends early, at an incompletely written extent or a lost unflushed batch of a relaxed topic.
-    pub(super) ended: FxHashSet<PartitionKey>,
+    /// The value is the lane of that batch.
+    pub(super) ended: FxHashMap<PartitionKey, Lane>,
     /// The offset at which each `ended` partition resumes, if its recovered log ends below its log start offset.
     pub(super) resume_offsets: FxHashMap<PartitionKey, Offset>,
     /// The `swap` files of compactions that recovery has resolved. They are deleted after the new checkpoints.
@@ -90,15 +91,14 @@ impl<D: Disk> Recovery<D> {
         policy: LossPolicy,
         now: Now,
     ) -> Result<Self, RecoveryError> {
-        let (mut checkpoints, mut older, mut passed_over) = (BTreeMap::new(), BTreeSet::new(), 0);
+        let (mut checkpoints, mut coverage, mut passed_over) = (BTreeMap::new(), BTreeMap::new(), 0);
         let mut losses = BTreeMap::new();
         for (core, newest) in old {
             losses.extend(newest.loss.map(|loss| (core, loss)));
-            if newest.may_be_older {
-                older.insert(core);
-            }
             passed_over += u64::from(newest.other_unreadable);
-            checkpoints.insert(core, newest.checkpoint.unwrap_or_default());
+            let checkpoint = newest.checkpoint.unwrap_or_default();
+            coverage.insert(core, CheckpointCoverage::of(&checkpoint, newest.may_be_older));
+            checkpoints.insert(core, checkpoint);
         }
         let mut old = checkpoints;
         let mut states: FxHashMap<PartitionKey, (CoreId, PartitionState)> = FxHashMap::default();
@@ -114,9 +114,9 @@ impl<D: Disk> Recovery<D> {
         }
         let hosted: Vec<HostedPartition> = hosted.collect();
         let swaps = recover_swaps(disk, old.keys().copied(), &mut states, policy, &hosted).await?;
-        let max_of = |f: fn(&Checkpoint) -> u64| old.values().map(f).max().unwrap_or(0);
-        let sequence_max = max_of(|c| c.next_sequence.max(1) - 1);
-        let incarnation_max = max_of(|c| c.incarnation);
+        let numbering = PerLane::from_fn(|lane| {
+            LaneNumbering::new(lane, old.values().filter_map(|checkpoint| lane_position(checkpoint, lane)))
+        });
 
         let mut owner = FxHashMap::default();
         let mut old_owner = FxHashMap::default();
@@ -152,17 +152,15 @@ impl<D: Disk> Recovery<D> {
             shards: shards.collect(),
             owner,
             old_checkpoints: old,
-            on_older_checkpoint: older,
+            coverage,
             old_owner,
             stale_owners: leftovers,
-            sequence_max,
-            sequence_reached: u64::MAX,
-            frames_max: 0,
+            numbering,
+            lost_unflushed: PerLane::default(),
             has_abandoned_frames: false,
-            incarnation_max,
             corrupt_files: swaps.corrupt.into_iter().collect(),
             cores_with_corrupt_files: BTreeSet::new(),
-            ended: FxHashSet::default(),
+            ended: FxHashMap::default(),
             resume_offsets: FxHashMap::default(),
             swaps: swaps.finished,
             restored_from_journal: Vec::new(),

@@ -17,6 +17,7 @@ use super::deleted_files::ReuseCandidate;
 use super::state::FileRecycler;
 use crate::base::{Instant, PartitionKey, Site, buggify};
 use crate::io::{Disk, DiskFault, DiskResult, FileName};
+use crate::journal::Lane;
 use crate::log::names::{DELETED_SUFFIX, SegmentFile};
 use crate::partition::segment_file::FileKey;
 
@@ -36,9 +37,10 @@ impl<D: Disk> FileRecycler<D> {
         &self,
         name: &FileName,
         bytes: u64,
+        is_reusable: bool,
     ) -> DiskResult<bool> {
         let timed_out = self.state.borrow_mut().timed_out_files.remove(name);
-        if timed_out || !self.can_keep_for_reuse(bytes) {
+        if timed_out || !is_reusable || !self.can_keep_for_reuse(bytes) {
             self.delete_file(name, bytes).await?;
             return Ok(false);
         }
@@ -57,6 +59,8 @@ impl<D: Disk> FileRecycler<D> {
         let table = self.table.borrow();
         // `max.compaction.lag.ms` is a deadline for erasing records, so such a topic's files are never kept.
         let partition = table.by_key(owner).filter(|p| p.settings.max_compaction_lag_ms == u64::MAX);
+        // Nor are files that may have holes.
+        let partition = partition.filter(|p| p.deferred.is_empty());
         Duration::from_millis(partition.map_or(0, |p| p.settings.file_delete_delay_ms)).min(REUSE_WINDOW_MAX)
     }
 
@@ -82,7 +86,8 @@ impl<D: Disk> FileRecycler<D> {
         for dir in [FileName::core_dir(self.env.core), FileName::partition_dir(owner)] {
             disk.sync_dir(&dir).await.inspect_err(|_| self.queue_for_deletion(dead.clone(), bytes))?;
         }
-        let (last_frame, expires_at) = (self.journal.last_ticket().0, self.clock.now().mono.after(time));
+        let (last_frame, expires_at) =
+            (self.journal.last_ticket().sequence(Lane::Durable), self.clock.now().mono.after(time));
         let candidate = ReuseCandidate { name: dead, bytes, base, last_frame, expires_at };
         self.state.borrow_mut().deleted_files.add_reuse_candidate(candidate);
         Ok(())
@@ -135,8 +140,9 @@ impl<D: Disk> FileRecycler<D> {
         // Timeouts are tracked by file name and the candidates have been renamed, so any timeout rules them all out.
         if benefits
             && !state.any_timed_out
-            && let Some(candidate) =
-                state.deleted_files.take_reuse_candidate(key.base, self.journal.durable().0)
+            && let Some(candidate) = state
+                .deleted_files
+                .take_reuse_candidate(key.base, self.journal.durable().sequence(Lane::Durable))
         {
             return Some(candidate);
         }

@@ -52,7 +52,11 @@ impl<D: Disk> Retention<D> {
         for request in requests {
             pending.push(self.begin_delete(request).await);
         }
-        let last = pending.iter().filter_map(|b| b.as_ref().ok()).filter_map(|(_, ticket)| *ticket).max();
+        let last = pending
+            .iter()
+            .filter_map(|b| b.as_ref().ok())
+            .filter_map(|(_, ticket)| *ticket)
+            .reduce(Ticket::max);
         let durable = match last {
             Some(ticket) => self.journal.until_durable(ticket).await.is_ok(),
             None => true,

@@ -125,7 +125,7 @@ impl<D: Disk> Retention<D> {
     }
 
     async fn drop_segments(&self, slot: u32, key: PartitionKey, below: Offset) -> DiskResult<()> {
-        let dropped = {
+        let (dropped, incomplete) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             // A segment is deleted if the next one starts at or below the log start offset.
@@ -137,15 +137,26 @@ impl<D: Disk> Retention<D> {
             partition.aborted.forget(Offset::ZERO, first);
             self.segment_reader.invalidate_read_caches(key);
             self.env.stats().segments_dropped += dropped.len() as u64;
-            dropped
+            let deferred = partition.deferred.as_slice().iter().map(|range| range.segment);
+            (dropped, deferred.take_while(|base| *base < first).collect::<Vec<_>>())
         };
+        // A backfill write in flight must not reach a file that another partition has reused.
+        let is_backfilling = self.table.borrow().by_key(key).is_some_and(|p| p.backfilling);
+        if is_backfilling {
+            if !self.buffer.lock_partition_writes(slot).await {
+                return Ok(());
+            }
+            self.buffer.unlock_partition_writes(slot);
+        }
         let dir = FileName::partition_dir(key);
         let entries = self.env.disk.list(&dir).await?;
         let mut kept = false;
         for segment in &dropped {
             let log = dir.join(SegmentFile::Log.name(segment.base));
             if let Some(entry) = entries.iter().find(|entry| entry.name == log) {
-                kept |= self.recycler.recycle_segment_file(&log, entry.len).await?;
+                // A file with holes has no allocated blocks to offer.
+                let is_reusable = incomplete.binary_search(&segment.base).is_err();
+                kept |= self.recycler.recycle_segment_file(&log, entry.len, is_reusable).await?;
             }
             let auxiliary = SegmentFile::ALL.into_iter().filter(|file| *file != SegmentFile::Log);
             for file in auxiliary {

@@ -14,6 +14,7 @@ use crate::log::repair::{self, Patch, RepairMismatch};
 use crate::log::{CorruptRange, CorruptionCause};
 use crate::partition::next_write::SegmentFailure;
 use crate::record::BatchHeader;
+use crate::shard::backlog::read::Unreadable;
 use crate::shard::fetched::FetchError;
 use crate::shard::segment_reader::source::{SegmentSource, short_file_error};
 use crate::shard::verifier::quarantine::RangeVerification;
@@ -97,7 +98,7 @@ impl<D: Disk> Scrubber<D> {
         first: Offset,
         piece: &[u8],
     ) -> Result<Option<CorruptRange>, RepairError> {
-        let (range, patch) = {
+        let (range, patch, is_deferred) = {
             let table = self.table.borrow();
             let partition = table.by_key(key).ok_or(RepairError::UnknownPartition)?;
             let quarantined = partition
@@ -110,10 +111,15 @@ impl<D: Disk> Scrubber<D> {
             if partition.gaps && patch.rest.is_some() && !is_independent_of_compaction(piece, range.first) {
                 return Err(RepairError::Partial);
             }
-            (range, patch)
+            let deferred = partition.deferred.overlapping(range.segment, patch.position..patch.end_position);
+            (range, patch, !deferred.is_empty())
         };
         if range.cause == CorruptionCause::Missing {
             self.recreate_segment_file(key, range.segment).await?;
+        }
+        // A patch inside a deferred range would never be read, and a later backfill would overwrite it.
+        if is_deferred {
+            self.backfiller.backfill_partition(slot, Unreadable::Zero).await?;
         }
         let source = self.segment_reader.open_source(key, range.segment).await.map_err(to_repair_error)?;
         let written = self.write_patch(slot, &source, &patch, piece).await;

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use crate::base::Instant;
 use crate::io::Disk;
 use crate::log::scrub::Scrub;
+use crate::shard::backfill::state::Backfiller;
 use crate::shard::buffer::state::WriteBuffer;
 use crate::shard::clock::state::ShardClock;
 use crate::shard::env::ShardEnv;
@@ -38,6 +39,7 @@ pub struct Scrubber<D: Disk> {
     pub(super) verifier: Rc<SegmentVerifier<D>>,
     pub(super) reader: Rc<LogReader<D>>,
     pub(super) writer: Rc<SegmentWriter<D>>,
+    pub(super) backfiller: Rc<Backfiller<D>>,
     pub(super) limits: Cell<ScrubLimits>,
     pub(super) progress: RefCell<Scrub>,
     /// Whether the saved progress has been loaded from disk.
@@ -61,6 +63,7 @@ impl<D: Disk> Scrubber<D> {
         verifier: &Rc<SegmentVerifier<D>>,
         reader: &Rc<LogReader<D>>,
         writer: &Rc<SegmentWriter<D>>,
+        backfiller: &Rc<Backfiller<D>>,
     ) -> Rc<Self> {
         Rc::new(Scrubber {
             env: Rc::clone(env),
@@ -73,6 +76,7 @@ impl<D: Disk> Scrubber<D> {
             verifier: Rc::clone(verifier),
             reader: Rc::clone(reader),
             writer: Rc::clone(writer),
+            backfiller: Rc::clone(backfiller),
             limits: Cell::default(),
             progress: RefCell::default(),
             progress_loaded: Cell::default(),

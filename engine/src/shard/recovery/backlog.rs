@@ -1,0 +1,95 @@
+//! Restores the backlog. Its records are read only for partitions that change cores.
+
+use std::collections::BTreeSet;
+
+use super::error::{LossPolicy, RecoveryError};
+use super::replay::set_aside_name;
+use super::state::Recovery;
+use crate::base::{CoreId, Now};
+use crate::io::{Disk, DiskResult, FileName};
+use crate::journal::file_name;
+use crate::partition::assignment::HostedPartition;
+use crate::partition::deferred::DeferredRanges;
+use crate::partition::stored::PartitionState;
+use crate::shard::backlog::read::Unreadable;
+use crate::shard::components::Shard;
+use crate::shard::settings::CoreState;
+
+impl<D: Disk> Recovery<D> {
+    /// Checks that the retained journal files exist. A cluster member continues without them, and repairs their records
+    /// like those of a missing segment.
+    pub(super) async fn check_retained_files(&self, policy: LossPolicy) -> Result<(), RecoveryError> {
+        for (&core, checkpoint) in self.old_checkpoints.iter().filter(|(_, c)| !c.retained.is_empty()) {
+            let dir = FileName::core_dir(core);
+            let found: BTreeSet<_> =
+                self.disk.list(&dir).await?.into_iter().map(|entry| entry.name).collect();
+            let names = checkpoint.retained.iter().map(|file| dir.join(file_name(file.number)));
+            for file in names.filter(|file| !found.contains(file) && !found.contains(&set_aside_name(file))) {
+                if policy == LossPolicy::Refuse {
+                    return Err(RecoveryError::MissingBacklog(file));
+                }
+                tracing::error!(%file, "a retained journal file is missing; its records will be reported as corrupt");
+            }
+        }
+        Ok(())
+    }
+
+    /// Retains the journal files that deferred ranges refer to. Call it after the replay, which determines the ranges
+    /// that truncation and retention have left, and before the new checkpoints.
+    pub(super) async fn restore_backlog(&self) -> DiskResult<()> {
+        for &core in self.old_checkpoints.keys() {
+            self.backfill_leaving(core).await?;
+        }
+        for (core, shard) in &self.shards {
+            if let Some(checkpoint) = self.old_checkpoints.get(core) {
+                shard.inner.backlog.restore(&checkpoint.retained).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Completes the segments of the partitions that leave `core`, because a core reads only its own journal files.
+    async fn backfill_leaving(&self, core: CoreId) -> DiskResult<()> {
+        let partitions = self.take_backlog_leaving(core);
+        if partitions.is_empty() {
+            return Ok(());
+        }
+        let bytes: u64 = partitions.iter().map(|(_, state)| state.deferred.bytes()).sum();
+        tracing::info!(
+            core = core.0,
+            bytes,
+            "copying the backlog of partitions that change cores to their segments"
+        );
+        let slots = 0..partitions.len() as u32;
+        let state =
+            CoreState { core, next_sequence: 1, incarnation: 0, checkpoint_generation: 0, partitions };
+        let old = Shard::assemble(self.disk.clone(), state, Now::default());
+        old.inner.backlog.restore(&self.old_checkpoints[&core].retained).await?;
+        for slot in slots {
+            old.inner.backfiller.backfill_partition(slot, Unreadable::Zero).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the partitions that leave `core` with deferred ranges, and removes those ranges from their new shards.
+    fn take_backlog_leaving(&self, core: CoreId) -> Vec<(HostedPartition, PartitionState)> {
+        let mut leaving = Vec::new();
+        for (_, shard) in self.shards.iter().filter(|(new, _)| **new != core) {
+            for partition in shard.inner.table.borrow_mut().iter_mut() {
+                if partition.deferred.is_empty() || self.old_owner.get(&partition.key) != Some(&core) {
+                    continue;
+                }
+                let hosted = HostedPartition {
+                    topic_name: shard.inner.env.topic_name(partition.key).to_string(),
+                    key: partition.key,
+                    core,
+                    leader_epoch: partition.leader_epoch,
+                    settings: (*partition.settings).clone(),
+                };
+                leaving.push((hosted, partition.to_state()));
+                partition.deferred = DeferredRanges::default();
+            }
+        }
+        leaving
+    }
+}
