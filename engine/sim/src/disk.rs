@@ -18,7 +18,7 @@ use engine::io::{
 use crate::descriptor::Descriptor;
 use crate::faults::{Buggify, CrashPoint, IoOutcome, LONG_DELAY_EVERY, SilentFault, StepSide, delay_us};
 use crate::in_flight::InFlightGuard;
-use crate::inode::{Inode, InodeRef, Write};
+use crate::inode::{Inode, InodeRef, Write, WriteMode};
 pub use crate::memory::{Buf, Chunk};
 use crate::storage::NameError;
 use crate::world::World;
@@ -212,6 +212,7 @@ impl SimDisk {
         });
         let name = files[0].name.clone();
         let step = self.persist(DiskOp::Flush, &name, 0, 0).await;
+        self.world().write_back(files.iter().map(|f| f.inode.borrow_mut().take_dirty_bytes()).sum()).await;
         let mut result = self.operate(DiskOp::Flush, &name).await;
         if files.len() > 1 && self.world().inner.faults.borrow().eio_flush_of_many {
             self.storage(|s| s.counters.faults += 1);
@@ -230,9 +231,7 @@ impl SimDisk {
         self.persisted(step).await;
         result
     }
-}
 
-impl SimDisk {
     /// These changes of names are durable.
     fn name(&self, changes: &[u64]) {
         if self.world().inner.faults.borrow().lie != Some(SilentFault::Names) {
@@ -267,6 +266,10 @@ impl Disk for SimDisk {
     fn take_beside(&self, len: usize) -> Buf {
         let noise = self.world().random(|r| r.bits() as u8);
         Buf::new(self.inner.pool.take_beside(Credits::cost(len)), noise)
+    }
+
+    async fn lease(&self, len: usize) -> Buf {
+        Buf::new(self.inner.pool.lease(Credits::cost(len)).await, self.world().random(|r| r.bits() as u8))
     }
 
     fn seal(&self, buf: Buf, len: usize) -> Chunk {
@@ -316,71 +319,20 @@ impl Disk for SimDisk {
     async fn allocate(&self, file: &File, len: u64) -> DiskResult<()> {
         let step = self.persist(DiskOp::Allocate, &file.name, 0, len as usize).await;
         self.operate(DiskOp::Allocate, &file.name).await?;
-        let (old, new) = (file.inode.borrow().len(), len as usize);
-        if new > old {
-            self.grows(DiskOp::Allocate, &file.name, old, new)?;
-            file.inode.borrow_mut().set_len(new);
-        }
+        let len = len as usize;
+        self.grows(DiskOp::Allocate, &file.name, file.inode.borrow().allocated_bytes(0..len), len)?;
+        file.inode.borrow_mut().allocate(len);
         self.persisted(step).await;
         Ok(())
     }
 
     async fn write(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
-        check_transfer(at, chunk.len());
-        self.storage(|s| {
-            s.counters.writes += 1;
-            s.counters.bytes_written += chunk.len() as u64;
-        });
-        let step = self.persist(DiskOp::Write, &file.name, at, chunk.len()).await;
-        let blocks = blocks(at, chunk.len());
-        let at = at as usize;
-        let mut fate = self.begin(DiskOp::Write);
-        if self.world().inner.faults.borrow().stalls_write_of(&file.name) {
-            self.storage(|s| s.counters.faults += 1);
-            fate = IoOutcome::Stalls;
-        }
-        if self.world().inner.faults.borrow().breaks_write_of(&file.name) {
-            self.storage(|s| s.counters.faults += 1);
-            fate = IoOutcome::Eio;
-        }
-        let old = file.inode.borrow().len();
-        self.grows(DiskOp::Write, &file.name, old, at + chunk.len())?;
-        let number = self.storage(|s| s.counters.ops);
-        let bytes = chunk.memory();
-        let place = self.place(file, at, bytes.len());
-        if place != Some(at) {
-            file.inode.borrow_mut().missed(at, bytes.len());
-        }
-        if let Some(place) = place {
-            let write = Write { at: place, bytes, astray: place != at };
-            self.world().inner.under_way.borrow_mut().insert(number, (file.inode.clone(), write));
-        }
-        if fate == IoOutcome::Stalls {
-            // Never seen again, and neither is its buffer.
-            std::mem::forget(chunk);
-            self.world().sleep(DEADLINE).await;
-            return Err(SimDisk::error(DiskOp::Write, &file.name, DiskFault::Timeout, 0));
-        }
-        let under_way = InFlightGuard { world: self.world(), number };
-        self.pass(DiskOp::Write).await;
-        if fate == IoOutcome::Eio {
-            if self.world().random(|r| r.coin()) {
-                self.world().inner.under_way.borrow_mut().remove(&number);
-            }
-            if self.world().inner.faults.borrow().lies_of_write(&file.name) {
-                return Ok(());
-            }
-            return Err(SimDisk::error(DiskOp::Write, &file.name, DiskFault::Io, EIO));
-        }
-        drop(under_way);
-        self.world().inner.faults.borrow_mut().heal(&file.name, blocks);
-        self.persisted(step).await;
-        Ok(())
+        self.write_as(WriteMode::Direct, file, at, chunk).await
     }
 
     async fn write_cached(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
         self.storage(|s| s.counters.bytes_written_cached += chunk.len() as u64);
-        self.write(file, at, chunk).await
+        self.write_as(WriteMode::Buffered, file, at, chunk).await
     }
 
     async fn read(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
@@ -478,6 +430,7 @@ impl Disk for SimDisk {
     async fn sync_all(&self, files: &[File]) -> DiskResult<()> {
         self.storage(|s| s.counters.syncs_of_all += 1);
         let names = self.storage(|s| s.all_names());
+        self.world().write_back(self.storage(|s| s.take_dirty_bytes())).await;
         if files.is_empty() {
             let root = FileName::new("data");
             let step = self.persist(DiskOp::SyncDir, &root, 0, 0).await;
@@ -565,24 +518,62 @@ impl Disk for SimDisk {
 }
 
 impl SimDisk {
-    /// Where a write to `at` goes: there, astray to another block that the file has, or nowhere although it
-    /// is acknowledged.
-    fn place(&self, file: &File, at: usize, bytes: usize) -> Option<usize> {
-        let (ppm, may) = {
-            let faults = self.world().inner.faults.borrow();
-            (faults.stray_ppm, faults.may_stray(&file.name))
-        };
-        if ppm == 0 || !may || !self.world().random(|r| r.chance(ppm)) {
-            return Some(at);
-        }
-        self.storage(|s| s.counters.strays += 1);
-        let room = (file.inode.borrow().len() / BLOCK + 1).saturating_sub(bytes / BLOCK);
-        let place = self.world().random(|r| (r.coin() && room > 0).then(|| r.index(room) * BLOCK));
-        self.world().note(&[11, place.map_or(0, |p| p as u64 + 1)], || match place {
-            Some(place) => format!("  disk: that write goes astray to {place}"),
-            None => "  disk: that write is lost".to_owned(),
+    async fn write_as(&self, mode: WriteMode, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
+        check_transfer(at, chunk.len());
+        let first_mode = file.inode.borrow_mut().begin_write(mode, blocks(at, chunk.len()));
+        assert_eq!(mode, first_mode, "direct and buffered writes share {}", file.name);
+        self.storage(|s| {
+            s.counters.writes += 1;
+            s.counters.bytes_written += chunk.len() as u64;
         });
-        place
+        let step = self.persist(DiskOp::Write, &file.name, at, chunk.len()).await;
+        let blocks = blocks(at, chunk.len());
+        let at = at as usize;
+        let mut fate = self.begin(DiskOp::Write);
+        if self.world().inner.faults.borrow().stalls_write_of(&file.name) {
+            self.storage(|s| s.counters.faults += 1);
+            fate = IoOutcome::Stalls;
+        }
+        if self.world().inner.faults.borrow().breaks_write_of(&file.name) {
+            self.storage(|s| s.counters.faults += 1);
+            fate = IoOutcome::Eio;
+        }
+        let allocated = file.inode.borrow().allocated_bytes(at..at + chunk.len());
+        self.grows(DiskOp::Write, &file.name, allocated, chunk.len())?;
+        let number = self.storage(|s| s.counters.ops);
+        let bytes = chunk.memory();
+        let place = self.world().place_write(&file.name, file.inode.borrow().len(), at, bytes.len());
+        if place != Some(at) {
+            file.inode.borrow_mut().missed(at, bytes.len());
+        }
+        if let Some(place) = place {
+            let write = Write { at: place, bytes, astray: place != at };
+            self.world().inner.under_way.borrow_mut().insert(number, (file.inode.clone(), write));
+        }
+        if fate == IoOutcome::Stalls {
+            // Never seen again, and neither is its buffer.
+            std::mem::forget(chunk);
+            self.world().sleep(DEADLINE).await;
+            return Err(SimDisk::error(DiskOp::Write, &file.name, DiskFault::Timeout, 0));
+        }
+        let under_way = InFlightGuard { world: self.world(), number };
+        if mode == WriteMode::Direct {
+            self.world().throttle(chunk.len() as u64).await;
+        }
+        self.pass(DiskOp::Write).await;
+        if fate == IoOutcome::Eio {
+            if self.world().random(|r| r.coin()) {
+                self.world().inner.under_way.borrow_mut().remove(&number);
+            }
+            if self.world().inner.faults.borrow().lies_of_write(&file.name) {
+                return Ok(());
+            }
+            return Err(SimDisk::error(DiskOp::Write, &file.name, DiskFault::Io, EIO));
+        }
+        drop(under_way);
+        self.world().inner.faults.borrow_mut().heal(&file.name, blocks);
+        self.persisted(step).await;
+        Ok(())
     }
 
     fn begin_read(&self, file: &File, blocks: std::ops::Range<u64>) -> IoOutcome {

@@ -79,6 +79,12 @@ sites! {
     MetadataLogFull,
     /// A new transactional ID starts a few producer epochs before they are exhausted.
     HighProducerEpoch,
+    /// A segment write is deferred although the disk is idle or the batches are tiny.
+    DeferCopy,
+    /// Backfill waits for the next tick.
+    HoldBackfill,
+    /// The map of a journal file is evicted after one use.
+    DropMaps,
 }
 
 /// Says whether the engine goes the rare way at a site, each time that it comes there.

@@ -3,8 +3,8 @@
 use std::rc::{Rc, Weak};
 
 use super::assignment::{HostedPartition, Role};
-use super::commit_share::CommitShare;
 use super::cursors::ReadCursors;
+use super::deferred::DeferredRanges;
 use super::high_watermark::PersistedHighWatermark;
 use super::in_flight::InFlightBatches;
 use super::log_offsets::LogOffsets;
@@ -16,7 +16,7 @@ use super::tombstones::TombstoneGuard;
 use crate::base::{Bug, Instant, LeaderEpoch, Now, Offset, PartitionKey, planted};
 use crate::config::TopicSettings;
 use crate::io::Disk;
-use crate::journal::{BatchPlacement, HighWatermarkEntry};
+use crate::journal::{BatchPlacement, HighWatermarkEntry, Lane};
 use crate::log::index::AbortedIndexes;
 use crate::log::segments::{AppendPlan, BatchLocation, BatchPlacementError, RollLimits};
 use crate::log::{CorruptRanges, LeaderEpochs, ProducerTable, Segments};
@@ -77,7 +77,16 @@ pub(crate) struct Partition<D: Disk> {
     /// The size in bytes of the largest batch that was eligible to be an extent, or 0 if there was none. Segments are
     /// preallocated to fit batches of this size.
     pub(crate) largest_extent_bytes: u32,
-    pub(crate) commit_share: CommitShare,
+    /// The size of the most recently appended batch.
+    pub(crate) last_batch_bytes: u32,
+    /// The journal lane of the most recent batches.
+    pub(crate) lane: Lane,
+    /// The ranges of `written` whose bytes are still in journal files.
+    pub(crate) deferred: DeferredRanges,
+    /// The holder of the write lock is backfilling, and may therefore be writing to a closed segment.
+    pub(crate) backfilling: bool,
+    /// The time at which a failed backfill is retried.
+    pub(crate) backfill_retry_at: Instant,
     /// The partition is in the queue of partitions with unwritten batches.
     pub(crate) dirty: bool,
     /// The partition is in the queue of partitions to write as soon as a worker is free.
@@ -184,7 +193,8 @@ impl<D: Disk> Partition<D> {
         Partition::new(hosted.leader_epoch, shared.intern(hosted.settings), state)
     }
 
-    fn new(leader_epoch: LeaderEpoch, settings: Rc<TopicSettings>, state: PartitionState) -> Self {
+    fn new(leader_epoch: LeaderEpoch, settings: Rc<TopicSettings>, mut state: PartitionState) -> Self {
+        state.deferred.clip(&state.segments);
         let end = state.segments.end();
         let gaps = state.gaps || leaves_offset_gaps(&settings);
         let aligned = u64::from(state.segments.active().bytes) - state.open.len() as u64;
@@ -211,6 +221,7 @@ impl<D: Disk> Partition<D> {
                 directory_synced: false,
                 flushed: aligned,
                 flushing: aligned,
+                deferred_to: 0,
             },
             tail: Tail::new(),
             in_flight: InFlightBatches::new(),
@@ -233,7 +244,11 @@ impl<D: Disk> Partition<D> {
             writing: false,
             quiesce: QuiesceState::None,
             largest_extent_bytes: 0,
-            commit_share: CommitShare::default(),
+            last_batch_bytes: 0,
+            lane: Lane::Durable,
+            deferred: state.deferred,
+            backfilling: false,
+            backfill_retry_at: Instant(0),
             dirty: false,
             write_due: false,
             orphans_deleted: false,
@@ -269,6 +284,7 @@ impl<D: Disk> Partition<D> {
             writing: self.writing,
             largest_extent_bytes: self.largest_extent_bytes,
             dirty: self.dirty,
+            lane: self.lane,
             write_due: self.write_due,
             probes: self.probes,
             maintenance_locked: self.maintenance_locked,
@@ -329,6 +345,11 @@ impl<D: Disk> Partition<D> {
             epochs,
             producers,
             aborted,
+            deferred: if planted(Bug::ForgetDeferredRanges) {
+                DeferredRanges::default()
+            } else {
+                self.deferred.clone()
+            },
         }
     }
 

@@ -9,7 +9,7 @@
 //! | `hosted` | the `Partition` type, and how appends, commits and flushes change it |
 //! | `stored` | the state that checkpoints persist |
 //! | `high_watermark` | how much of a persisted high watermark is valid after a restart |
-//! | `commit_share` | an estimate of the partition's bytes per journal commit |
+//! | `deferred` | the segment ranges whose bytes are still in journal files |
 //! | `tail` | the newest durable batches in memory, and their eviction |
 //! | `in_flight` | batches that are not yet durable, kept for replication |
 //! | `segment_file` | keys and handles of segment files |
@@ -21,8 +21,8 @@
 //! | `probes` | the rate limit for extra reads after a read error |
 
 pub(crate) mod assignment;
-pub(crate) mod commit_share;
 pub(crate) mod cursors;
+pub(crate) mod deferred;
 pub(crate) mod high_watermark;
 pub(crate) mod hosted;
 pub(crate) mod in_flight;
@@ -37,4 +37,5 @@ pub(crate) mod tail;
 pub(crate) mod tombstones;
 
 pub use assignment::{HostedPartition, Role};
+pub use deferred::{DeferredRange, DeferredRanges, JournalAddress};
 pub use stored::PartitionState;

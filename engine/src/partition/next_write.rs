@@ -4,11 +4,12 @@ use std::ops::Deref;
 
 use smallvec::SmallVec;
 
+use super::deferred::{DeferredRange, JournalAddress};
 use super::hosted::Partition;
 use super::segment_file::{FileKey, SegmentHandle};
-use super::tail::TailBatchLayout;
-use crate::base::Now;
+use crate::base::{Bug, Now, planted};
 use crate::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Slice};
+use crate::journal::JournalLocation;
 use crate::log::names::SegmentFile;
 use crate::log::segments::BatchLocation;
 use crate::record::BatchHeader;
@@ -33,11 +34,15 @@ const EXTENT_HEADROOM_BYTES: u64 = 16 * 1024 * 1024;
 pub(crate) struct GatheredWrite<C> {
     /// The bytes to write after `open`.
     pub(crate) slices: Vec<Slice<C>>,
-    /// The number of bytes after `slices` that an extent has already written, excluding blocks shared by two batches.
+    /// The number of bytes after `slices` that an extent has already written.
     pub(crate) extent_bytes: usize,
     /// The bytes after the extent. They become the new partial last block.
     pub(crate) last: SmallVec<[Slice<C>; 2]>,
     pub(crate) batches: Vec<(BatchHeader, BatchLocation)>,
+    /// The total size of the batches.
+    pub(crate) bytes: usize,
+    /// The journal location and size of each batch that can be read back from the journal.
+    pub(crate) sources: Vec<(JournalLocation, u32)>,
     /// The segment's partial last block.
     pub(crate) open: Vec<u8>,
     /// Scratch space in which the next partial last block is assembled.
@@ -56,8 +61,8 @@ pub(crate) enum SegmentWriteStep<D: Disk> {
     Buffer,
     /// Close the active segment, because the next batch belongs to a new one.
     Roll,
-    /// Write the gathered bytes at position `at`. If `allocate` is set, first grow the file to that size.
-    Write { file: SegmentHandle<D>, at: u64, allocate: Option<u64> },
+    /// Write the gathered bytes at position `at`.
+    Write { file: SegmentHandle<D>, at: u64 },
 }
 
 /// The kind of segment operation that failed.
@@ -76,6 +81,8 @@ impl<C> GatheredWrite<C> {
             extent_bytes: 0,
             last: SmallVec::new(),
             batches: Vec::new(),
+            bytes: 0,
+            sources: Vec::new(),
             open: Vec::new(),
             next_open: Vec::new(),
         }
@@ -83,9 +90,32 @@ impl<C> GatheredWrite<C> {
 }
 
 impl<C: Deref<Target = [u8]>> GatheredWrite<C> {
-    /// Appends all gathered bytes to the partial last block.
-    pub(crate) fn buffer_all(&mut self) {
-        self.slices.iter().for_each(|slice| self.open.extend_from_slice(slice));
+    /// The size of `open` and `slices` together.
+    pub(crate) fn total_bytes(&self) -> usize {
+        self.open.len() + self.slices.iter().map(|slice| slice.len()).sum::<usize>()
+    }
+
+    /// Fills `out` from `open` followed by `slices`, skipping the first `skip` bytes.
+    pub(crate) fn copy_to(&self, mut skip: usize, mut out: &mut [u8]) {
+        for part in std::iter::once(&self.open[..]).chain(self.slices.iter().map(|slice| &slice[..])) {
+            let rest = &part[skip.min(part.len())..];
+            skip -= part.len() - rest.len();
+            let bytes = rest.len().min(out.len());
+            out[..bytes].copy_from_slice(&rest[..bytes]);
+            out = &mut out[bytes..];
+            if out.is_empty() {
+                return;
+            }
+        }
+    }
+
+    /// Replaces `open` with the bytes after the last full block.
+    pub(crate) fn keep_open_block(&mut self) {
+        let (total, mut next) = (self.total_bytes(), std::mem::take(&mut self.next_open));
+        next.resize(total % BLOCK, 0);
+        self.copy_to(total - next.len(), &mut next);
+        self.last.iter().for_each(|slice| next.extend_from_slice(slice));
+        self.next_open = std::mem::replace(&mut self.open, next);
     }
 }
 
@@ -103,16 +133,12 @@ impl<D: Disk> Partition<D> {
         self.file_key(file).name()
     }
 
-    /// Gathers the next unwritten batches into `write` and returns the action to take. Set `preallocate` if the disk
-    /// has enough free space to grow the file in advance.
-    pub(crate) fn next_step(
-        &mut self,
-        write: &mut GatheredWrite<D::Chunk>,
-        preallocate: bool,
-    ) -> SegmentWriteStep<D> {
+    /// Gathers the next unwritten batches into `write` and returns the action to take.
+    pub(crate) fn next_step(&mut self, write: &mut GatheredWrite<D::Chunk>) -> SegmentWriteStep<D> {
         write.slices.clear();
         write.batches.clear();
         write.last.clear();
+        write.sources.clear();
         write.extent_bytes = 0;
         self.check();
         let base = self.segment.index.base();
@@ -124,24 +150,22 @@ impl<D: Disk> Partition<D> {
         let (mut bytes, mut unplaced_bytes) = (0, 0);
         for batch in self.tail.unwritten() {
             let batch_bytes = batch.bytes as usize;
-            let can_gather = match write.extent_bytes {
-                0 => batch.segment == base && (bytes == 0 || bytes + batch_bytes <= GATHER_BYTES),
-                // After an extent, only batches of the same extent are contiguous with the gathered data.
-                _ => batch.layout == TailBatchLayout::JoinedExtent,
-            };
-            if !can_gather {
+            if write.extent_bytes > 0
+                || batch.segment != base
+                || (bytes > 0 && bytes + batch_bytes > GATHER_BYTES)
+            {
                 break;
             }
             bytes += batch_bytes;
             write.batches.push((batch.header(), BatchLocation { segment: base, position: batch.position }));
             let unplaced = batch.unwritten_parts();
-            if write.extent_bytes == 0 {
-                unplaced_bytes += unplaced.first.iter().map(|slice| slice.len()).sum::<usize>();
-                write.slices.extend(unplaced.first);
-            }
-            write.extent_bytes += unplaced.extent_bytes;
+            unplaced_bytes += unplaced.first.iter().map(|slice| slice.len()).sum::<usize>();
+            write.slices.extend(unplaced.first);
+            write.sources.extend(batch.source.map(|source| (source, batch.bytes)));
+            write.extent_bytes = unplaced.extent_bytes;
             write.last = unplaced.last;
         }
+        write.bytes = bytes;
         write.open.clear();
         write.open.extend_from_slice(&self.segment.open);
         if write.open.len() + unplaced_bytes < BLOCK
@@ -154,14 +178,47 @@ impl<D: Disk> Partition<D> {
         if self.largest_extent_bytes > 0 && !self.segment.directory_synced {
             return SegmentWriteStep::SyncDirectory(FileName::partition_dir(self.key));
         }
-        let at = self.segment.aligned;
-        let end = self.segment.size() + bytes as u64;
-        let allocate = if preallocate { self.segment_growth(end) } else { None };
-        SegmentWriteStep::Write { file, at, allocate }
+        SegmentWriteStep::Write { file, at: self.segment.aligned }
     }
 
-    /// Returns the file size to allocate before writing up to `end`, or `None` if no allocation is needed.
-    fn segment_growth(&mut self, end: u64) -> Option<u64> {
+    /// Whether the last deferred range ends at the open block, and its batches cover that block.
+    fn continues_deferred_range(&self) -> bool {
+        let (segment, last) = (&self.segment, self.deferred.as_slice().last());
+        segment.deferred_to == segment.size()
+            && last.is_some_and(|range| (range.segment, range.end) == (segment.index.base(), segment.aligned))
+    }
+
+    /// Returns the position of the first gathered block that can be deferred, if there is one.
+    pub(crate) fn deferral_start(&self, write: &GatheredWrite<D::Chunk>) -> Option<u64> {
+        let (segment, continues) = (&self.segment, self.continues_deferred_range());
+        let start = match continues || planted(Bug::DeferSharedBlock) {
+            true => segment.aligned,
+            false => segment.size().next_multiple_of(BLOCK as u64),
+        };
+        let has_block = start + BLOCK as u64 <= segment.size() + write.bytes as u64;
+        (has_block && (continues || self.deferred.has_capacity(segment.index.base()))).then_some(start)
+    }
+
+    /// Records the gathered blocks from `start` on as deferred, and returns their size in bytes.
+    pub(crate) fn defer(&mut self, write: &GatheredWrite<D::Chunk>, start: u64) -> u64 {
+        let [first, last] = [0, write.sources.len() - 1].map(|index| {
+            let JournalLocation { incarnation, position, .. } = write.sources[index].0;
+            JournalAddress { incarnation, position }
+        });
+        let size = self.segment.size() + write.bytes as u64;
+        let end = size / BLOCK as u64 * BLOCK as u64;
+        if self.continues_deferred_range() {
+            self.deferred.extend(end, last);
+        } else {
+            self.deferred.push(DeferredRange { segment: self.segment.index.base(), start, end, first, last });
+        }
+        self.segment.deferred_to = size;
+        end - start
+    }
+
+    /// Returns the file size to allocate before appending `bytes`, or `None` if no allocation is needed.
+    pub(crate) fn segment_growth(&mut self, bytes: usize) -> Option<u64> {
+        let end = self.segment.size() + bytes as u64;
         let goal = if self.largest_extent_bytes > 0 { self.extents_end(end) } else { end };
         if goal <= self.segment.allocated || (end < ALLOCATE_FROM && self.largest_extent_bytes == 0) {
             return None;

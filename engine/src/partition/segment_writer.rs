@@ -8,7 +8,7 @@ use crate::log::IndexTail;
 
 /// Tracks how much of the active segment is allocated, written and flushed.
 pub(crate) struct ActiveSegment<D: Disk> {
-    /// The number of bytes written to disk as full blocks.
+    /// The number of bytes in full blocks, whether written or deferred.
     pub(crate) aligned: u64,
     /// The partial last block, also called the open block: the bytes after `aligned`.
     pub(crate) open: Vec<u8>,
@@ -31,6 +31,8 @@ pub(crate) struct ActiveSegment<D: Disk> {
     pub(crate) flushed: u64,
     /// The value that `flushed` takes when the current checkpoint's flush succeeds.
     pub(crate) flushing: u64,
+    /// The segment's size after the last deferral. Until it changes, deferred batches cover the open block.
+    pub(crate) deferred_to: u64,
 }
 
 impl<D: Disk> ActiveSegment<D> {
@@ -50,6 +52,7 @@ impl<D: Disk> ActiveSegment<D> {
             directory_synced: false,
             flushed: 0,
             flushing: 0,
+            deferred_to: 0,
         }
     }
 

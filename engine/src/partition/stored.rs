@@ -1,5 +1,6 @@
 //! The partition state that checkpoints persist and recovery starts from.
 
+use super::deferred::DeferredRanges;
 use crate::base::{LeaderEpoch, Now, Offset, PartitionKey};
 use crate::log::index::AbortedIndexes;
 use crate::log::{CorruptRanges, IndexTail, LeaderEpochs, ProducerTable, Segments};
@@ -36,6 +37,8 @@ pub struct PartitionState {
     pub producers: ProducerTable,
     /// The closed segments that contain abort markers.
     pub aborted: AbortedIndexes,
+    /// The segment ranges that must be read from journal files.
+    pub deferred: DeferredRanges,
 }
 
 impl PartitionState {
@@ -60,6 +63,7 @@ impl PartitionState {
             epochs,
             producers: ProducerTable::new(),
             aborted: AbortedIndexes::default(),
+            deferred: DeferredRanges::default(),
         }
     }
 

@@ -7,8 +7,11 @@ use smallvec::SmallVec;
 
 use crate::base::Offset;
 use crate::io::Slice;
-use crate::journal::BlockSplit;
+use crate::journal::{BlockSplit, JournalLocation};
 use crate::record::{BatchHeader, HEADER_BYTES};
+
+/// The number of newest batches that a lookup checks before it searches.
+const SCANNED_BATCHES: usize = 4;
 
 /// One durable batch in memory.
 pub(crate) struct TailBatch<C> {
@@ -20,10 +23,12 @@ pub(crate) struct TailBatch<C> {
     /// The byte position in the segment.
     pub(crate) position: u32,
     pub(crate) bytes: u32,
-    /// The sequence number of the journal frame that contains the batch.
+    /// The number of the batch's commit, counted over both journal lanes.
     pub(crate) sequence: u64,
     pub(crate) slices: SmallVec<[Slice<C>; 2]>,
     pub(crate) layout: TailBatchLayout,
+    /// The batch's location in the journal, if a flushed frame holds all of it.
+    pub(crate) source: Option<JournalLocation>,
 }
 
 /// Describes which bytes of a batch are in its slices, and which an extent has already written to the segment.
@@ -33,8 +38,6 @@ pub(crate) enum TailBatchLayout {
     Whole,
     /// The slices hold the whole batch, and its full blocks are in the segment.
     Extent,
-    /// Like `Extent`, and the block shared with the previous batch is also in the segment.
-    JoinedExtent,
     /// The slices hold only the header, head and tail from an extent's journal entry. Used by recovery, which does not
     /// need the full blocks because they are already in the segment.
     HeadAndTail,
@@ -67,7 +70,7 @@ impl<C: Clone + Deref<Target = [u8]>> TailBatch<C> {
             TailBatchLayout::Whole => {
                 return UnwrittenParts { first: self.slices.clone(), extent_bytes: 0, last: SmallVec::new() };
             }
-            TailBatchLayout::Extent | TailBatchLayout::JoinedExtent => (0, shape.head + shape.middle),
+            TailBatchLayout::Extent => (0, shape.head + shape.middle),
             TailBatchLayout::HeadAndTail => (HEADER_BYTES, HEADER_BYTES + shape.head),
         };
         UnwrittenParts {
@@ -131,7 +134,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
         self.batches.range(self.written..)
     }
 
-    /// Returns the journal sequence number of the oldest unwritten batch.
+    /// Returns the commit number of the oldest unwritten batch.
     pub(crate) fn oldest_unwritten(&self) -> Option<u64> {
         self.batches.get(self.written).map(|b| b.sequence)
     }
@@ -177,7 +180,11 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
     pub(crate) fn iter_from(&self, offset: Offset) -> impl ExactSizeIterator<Item = &TailBatch<C>> {
         let in_memory = self.first_offset().is_some_and(|first| first <= offset);
         let start = if in_memory {
-            self.batches.partition_point(|b| b.last_offset < offset)
+            // Most readers are close to the end, where a short scan avoids the cache misses of a binary search.
+            match self.batches.iter().rev().take(SCANNED_BATCHES).position(|b| b.last_offset < offset) {
+                Some(after) => self.batches.len() - after,
+                None => self.batches.partition_point(|b| b.last_offset < offset),
+            }
         } else {
             self.batches.len()
         };
@@ -290,6 +297,7 @@ mod tests {
                     sequence: 1,
                     slices,
                     layout,
+                    source: None,
                 });
                 (offset, position) = (offset.plus(3), position + bytes);
             }

@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 
+use super::backfill::schedule::URGENT_CONCURRENCY;
 use super::components::Shard;
 use super::health::causes::OfflineCause;
 use super::writer::shutdown::CLOSE_CONCURRENCY;
@@ -11,7 +12,8 @@ use crate::partition::hosted::Partition;
 
 impl<D: Disk> Shard<D> {
     /// Rejects new appends, commits the pending ones, truncates every segment and index to its exact length, and takes
-    /// a checkpoint. Afterwards the partition directories have the same format as Kafka's.
+    /// a checkpoint. Afterwards the partition directories have the same format as Kafka's, unless the backlog is
+    /// unlimited and therefore left in the journal.
     ///
     /// Shutdown does not wait for a failing disk. Batches that cannot be written to a segment stay in the journal, and
     /// appends that cannot get a journal file are dropped unacknowledged. Keep calling [`Shard::tick`] until this
@@ -28,12 +30,13 @@ impl<D: Disk> Shard<D> {
         self.inner.journal.drain().await;
         let mut finished = self.inner.health.check_online();
         if finished.is_ok() {
-            finished = self.inner.checkpointer.force_writes(self.inner.journal.durable().0).await.map(drop);
+            finished = self.inner.checkpointer.force_writes(self.inner.journal.commits()).await.map(drop);
         }
+        let backfilled = if finished.is_ok() { self.complete_backlog().await } else { Ok(()) };
         self.inner.health.begin_closing();
         finished = finished.and_then(|()| self.inner.health.check_online());
         if finished.is_ok() {
-            finished = self.finish_all().await;
+            finished = self.finish_all().await.and(backfilled);
         }
         self.inner.env.signals.commit_wakeup.notify();
         self.inner.env.signals.writer_wakeup.notify();
@@ -52,6 +55,52 @@ impl<D: Disk> Shard<D> {
             tracing::warn!(%error, "failed to save scrub progress; some segments may be checked again");
         }
         finished
+    }
+
+    /// Backfills all partitions, unless the backlog is unlimited. A partition that fails does not stop the others.
+    async fn complete_backlog(&self) -> DiskResult<()> {
+        let (inner, mut result) = (&self.inner, Ok(()));
+        if inner.backlog.is_empty() || inner.env.settings().backlog_bytes_max.is_none() {
+            return result;
+        }
+        tracing::info!(
+            core = inner.env.core.0,
+            bytes = self.stats().backlog_bytes,
+            "copying the journal backlog to segments before shutdown"
+        );
+        inner.backfiller.retry_failed();
+        while !inner.health.is_offline() {
+            if inner.space.is_low_on_space() {
+                self.release_backlog_files().await?;
+                self.refresh_disk_space(inner.clock.now()).await?;
+            }
+            match inner.backfiller.backfill_oldest(URGENT_CONCURRENCY).await {
+                Ok(true) => {}
+                Ok(false) => break,
+                Err(error) => result = Err(error),
+            }
+        }
+        result
+    }
+
+    /// Takes the checkpoints that release backfilled journal files. Returns false if a segment cannot be written.
+    async fn release_backlog_files(&self) -> DiskResult<bool> {
+        self.inner.backlog.refresh();
+        Ok(!self.inner.backlog.needs_checkpoint() || self.inner.checkpointer.checkpoint_both().await?)
+    }
+
+    /// Removes the relaxed lane and the backfilled files from both checkpoints, so that older releases can open the
+    /// directory. The latest checkpoint must cover the whole journal. Returns false if a segment cannot be written.
+    async fn release_journal_files(&self) -> DiskResult<bool> {
+        if !self.inner.journal.has_relaxed_files() {
+            return self.release_backlog_files().await;
+        }
+        // The older checkpoint must not depend on the files either.
+        if !self.inner.checkpointer.take_checkpoint().await? {
+            return Ok(false);
+        }
+        self.inner.journal.remove_relaxed_files().await?;
+        self.inner.checkpointer.checkpoint_both().await
     }
 
     /// Finalizes every partition that was written since it was last finalized, then takes a checkpoint.
@@ -91,7 +140,7 @@ impl<D: Disk> Shard<D> {
             self.inner.writer.write_partition_metadata_files(&healthy).await?;
             flushed?;
         }
-        if self.inner.checkpointer.take_checkpoint().await? {
+        if self.inner.checkpointer.take_checkpoint().await? && self.release_journal_files().await? {
             return Ok(());
         }
         // The data of a partition that cannot be written stays in the journal.
@@ -108,7 +157,7 @@ impl<D: Disk> Shard<D> {
         }
         let file = FileName::core_dir(self.inner.env.core);
         // Make in-flight frames fail without trying another journal file.
-        self.inner.journal.set_failed(true);
+        self.inner.journal.fail_all_lanes();
         self.inner.health.begin_closing();
         self.inner.health.go_offline(
             OfflineCause::Directory,

@@ -3,6 +3,8 @@
 use std::rc::Rc;
 
 use super::append::state::Appender;
+use super::backfill::state::Backfiller;
+use super::backlog::state::Backlog;
 use super::buffer::state::WriteBuffer;
 use super::checkpoint::state::Checkpointer;
 use super::cleaner::state::Cleaner;
@@ -54,12 +56,14 @@ pub(super) struct Components<D: Disk> {
     pub(super) space: Rc<SpaceMonitor<D>>,
     pub(super) buffer: Rc<WriteBuffer<D>>,
     pub(super) journal: Rc<Journal<D>>,
+    pub(super) backlog: Rc<Backlog<D>>,
     pub(super) recycler: Rc<FileRecycler<D>>,
     pub(super) files: Rc<SegmentFiles<D>>,
     pub(super) segment_reader: Rc<SegmentReader<D>>,
     pub(super) verifier: Rc<SegmentVerifier<D>>,
     pub(super) reader: Rc<LogReader<D>>,
     pub(super) writer: Rc<SegmentWriter<D>>,
+    pub(super) backfiller: Rc<Backfiller<D>>,
     pub(super) committer: Rc<Committer<D>>,
     pub(super) appender: Rc<Appender<D>>,
     pub(super) checkpointer: Rc<Checkpointer<D>>,
@@ -85,9 +89,10 @@ impl<D: Disk> Shard<D> {
         let space = SpaceMonitor::new(&env, &clock);
         let buffer = WriteBuffer::new(&env, &health, &table);
         let journal = Journal::new(&env, &clock, &health, &table, &space, &buffer, &core);
+        let backlog = Backlog::new(&env, &health, &table, &space, &buffer, &journal);
         let recycler = FileRecycler::new(&env, &clock, &health, &table, &space, &journal);
         let files = SegmentFiles::new(&env, &table, &buffer, &journal);
-        let segment_reader = SegmentReader::new(&env, &clock, &health, &table, &buffer, &files);
+        let segment_reader = SegmentReader::new(&env, &clock, &health, &table, &buffer, &backlog, &files);
         let verifier = SegmentVerifier::new(&env, &clock, &table, &segment_reader);
         let reader = LogReader::new(&env, &clock, &health, &table, &files, &segment_reader, &verifier);
         let writer = SegmentWriter::new(
@@ -98,9 +103,23 @@ impl<D: Disk> Shard<D> {
             &space,
             &buffer,
             &recycler,
+            &backlog,
             &files,
             &segment_reader,
             &verifier,
+        );
+        let backfiller = Backfiller::new(
+            &env,
+            &clock,
+            &health,
+            &table,
+            &space,
+            &buffer,
+            &backlog,
+            &recycler,
+            &files,
+            &segment_reader,
+            &writer,
         );
         let committer = Committer::new(&env, &clock, &health, &table, &buffer, &journal, &writer);
         let appender = Appender::new(&env, &clock, &health, &table, &space, &buffer, &journal, &recycler);
@@ -112,6 +131,7 @@ impl<D: Disk> Shard<D> {
             &space,
             &buffer,
             &journal,
+            &backlog,
             &files,
             &writer,
             core.checkpoint_generation,
@@ -129,6 +149,7 @@ impl<D: Disk> Shard<D> {
             &verifier,
             &reader,
             &checkpointer,
+            &backfiller,
         );
         let scrubber = Scrubber::new(
             &env,
@@ -141,6 +162,7 @@ impl<D: Disk> Shard<D> {
             &verifier,
             &reader,
             &writer,
+            &backfiller,
         );
         let quiescer = Quiescer::new(&env, &clock, &health, &table, &buffer, &journal, &files, &cleaner);
         let truncator = Truncator::new(
@@ -187,6 +209,7 @@ impl<D: Disk> Shard<D> {
             &checkpointer,
             &quiescer,
             &copier,
+            &backfiller,
         );
         for (hosted, stored) in core.partitions {
             env.retain_topic_name(&hosted);
@@ -203,12 +226,14 @@ impl<D: Disk> Shard<D> {
                 space,
                 buffer,
                 journal,
+                backlog,
                 recycler,
                 files,
                 segment_reader,
                 verifier,
                 reader,
                 writer,
+                backfiller,
                 committer,
                 appender,
                 checkpointer,

@@ -40,6 +40,32 @@ pub struct ShardStats {
     pub flushes: u64,
     /// Bytes written to the journal.
     pub journal_bytes: u64,
+    /// Group commits in the relaxed lane.
+    pub relaxed_commits: u64,
+    /// Bytes written to the relaxed lane.
+    pub relaxed_bytes: u64,
+    /// Flushes of the relaxed lane.
+    pub relaxed_flushes: u64,
+    /// Bytes of the relaxed lane that those flushes covered.
+    pub relaxed_bytes_flushed: u64,
+    /// Moves of a partition from one journal lane to the other.
+    pub lane_changes: u64,
+    /// Bytes of segments that are currently stored only in journal files.
+    pub backlog_bytes: u64,
+    /// The current size of the journal files that the backlog keeps in addition to the ring.
+    pub backlog_file_bytes: u64,
+    /// Segment writes that were not deferred because the backlog had reached a nonzero limit.
+    pub backlog_limit_hits: u64,
+    /// Bytes added to the backlog.
+    pub backlog_bytes_deferred: u64,
+    /// Bytes read from the backlog, excluding backfill.
+    pub backlog_bytes_read: u64,
+    /// Bytes copied from the backlog to segments.
+    pub backlog_bytes_backfilled: u64,
+    /// Bytes of the backlog that retention deleted before they were copied.
+    pub backlog_bytes_skipped: u64,
+    /// Maps of journal files that were missing or corrupt, and were rebuilt from the frames.
+    pub backlog_maps_rebuilt: u64,
     /// Batches whose full blocks were written directly to their segments.
     pub extents: u64,
     /// Bytes written to segments.

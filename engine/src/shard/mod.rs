@@ -8,6 +8,7 @@
 //! - A *frame* is the unit of group commit: one journal write with entries for any number of partitions.
 //! - An *extent* is the block-aligned part of large batches, written directly to the segment instead of the journal.
 //! - The *open block* is the last, partial 4 KiB block of a partition's active segment.
+//! - The *backlog* is the segment data whose copy was deferred. It is read from the journal until it is *backfilled*.
 //! - A *slot* is a partition's index in the shard's partition table.
 //!
 //! Invariants:
@@ -17,7 +18,7 @@
 //!   directory entries.
 //! - An active segment file receives only full blocks. The open block is kept in memory and in the checkpoint, so the
 //!   only copy of acknowledged data is never overwritten.
-//! - A journal file is reused only after a checkpoint covers all its frames.
+//! - A journal file is reused only after a checkpoint covers all its frames and the backlog no longer needs it.
 //!
 //! Background tasks are `async` over [`crate::io::Disk`]. They never hold a `RefCell` borrow across an await.
 //!
@@ -35,12 +36,14 @@
 //! | `space` | `SpaceMonitor` | Tracks free disk space and decides which writes it allows |
 //! | `buffer` | `WriteBuffer` | Manages the acknowledged batches that are still in memory |
 //! | `journal` | `Journal` | The write-ahead log that all partitions of a core share |
+//! | `backlog` | `Backlog` | Keeps records in their journal files while the disk is saturated, and reads them from there |
 //! | `recycler` | `FileRecycler` | Disposes of deleted segment files, by reusing them or by reclaiming their space gradually |
 //! | `files` | `SegmentFiles` | Opens, caches and flushes segment and index files within the core's descriptor limit |
 //! | `segment_reader` | `SegmentReader` | Reads bytes and index entries from segment files, with a page cache and read-ahead |
 //! | `verifier` | `SegmentVerifier` | Verifies the batches of a segment and quarantines corrupt ranges |
 //! | `reader` | `LogReader` | Serves fetches and offset lookups, from memory if possible and otherwise from segments |
 //! | `writer` | `SegmentWriter` | Copies acknowledged batches to their segments, rolls segments and handles their I/O errors |
+//! | `backfill` | `Backfiller` | Copies the backlog from journal files to segments |
 //! | `commit` | `Committer` | Runs the group commit, which writes and flushes sealed frames and their extents |
 //! | `append` | `Appender` | Checks batches against producer state, assigns their offsets and adds them to the open frame |
 //! | `checkpoint` | `Checkpointer` | Records the state of all partitions in checkpoints, so that older journal files can be reused |
@@ -75,6 +78,8 @@
 
 mod api;
 mod append;
+mod backfill;
+mod backlog;
 mod buffer;
 mod checkpoint;
 mod cleaner;
@@ -115,9 +120,11 @@ mod writer;
 pub use append::batch::{AppendError, Appended};
 pub use append::state::Appender;
 pub use append::transactions::{Marker, OpenTransaction};
+pub use backlog::map::{JournalMap, MappedBatch};
+pub use backlog::retained::RetainedFile;
 pub use buffer::state::WriteBuffer;
 pub use checkpoint::decode_error::CheckpointDecodeError;
-pub use checkpoint::format::Checkpoint;
+pub use checkpoint::format::{Checkpoint, decode_state};
 pub use checkpoint::state::Checkpointer;
 pub use cleaner::state::Cleaner;
 pub use clock::state::ShardClock;
@@ -142,9 +149,11 @@ pub use reader::load::LogLoader;
 pub use reader::peek::{PeekPosition, PeekResult};
 pub use reader::state::LogReader;
 pub use reader::times::TimedOffset;
+pub use recovery::coverage::CheckpointCoverage;
 pub use recovery::error::{LossPolicy, RecoveryError};
+pub use recovery::merge::JournalReader;
 pub use recovery::recover::{CoreJournal, prepare_recovery, recover};
-pub use recovery::replay::{CheckpointCoverage, FrameReader, ReadFrame, ReplayEnd};
+pub use recovery::replay::{ReadFrame, ReplayEnd};
 pub use recovery::report::RecoveryReport;
 pub use recycler::state::FileRecycler;
 pub use replica_log::replicate::ReplicaOffsets;

@@ -13,14 +13,14 @@ pub struct ShardSettings {
     pub journal_bytes: u64,
     /// The size of the first journal file, which is preallocated before the shard serves requests.
     pub journal_bytes_first: u64,
-    /// The maximum number of journal files.
+    /// The maximum number of journal files per lane, excluding those that the backlog retains.
     pub journal_files: usize,
-    /// How many dirty bytes the page cache can hold before the kernel starts writeback.
-    pub dirty_bytes_max: u64,
+    /// The most bytes that may stay in journal files instead of being copied to segments. With `None` there is no limit,
+    /// and a clean shutdown leaves the backlog in place.
+    pub backlog_bytes_max: Option<u64>,
     /// Whether data read repeatedly from a slow disk is kept in the page cache (`memory.page_cache_reads`).
     pub caches_reads: bool,
-    /// While a frame is in flight, the open frame is sealed only once it holds this many bytes. The threshold doubles
-    /// when writes are spread over many partitions.
+    /// While a frame is in flight, the open frame is sealed only once it holds this many bytes.
     pub frame_bytes_early: usize,
     /// A durable topic's batch is written directly to its segment if its whole blocks total at least this many bytes.
     pub extent_bytes_min: usize,
@@ -64,7 +64,7 @@ impl Default for ShardSettings {
             journal_bytes: 64 * 1024 * 1024,
             journal_bytes_first: 8 * 1024 * 1024,
             journal_files: 4,
-            dirty_bytes_max: u64::MAX,
+            backlog_bytes_max: Some(2 << 30),
             caches_reads: true,
             frame_bytes_early: 256 * 1024,
             extent_bytes_min: EXTENT_BYTES_MIN,

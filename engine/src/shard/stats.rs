@@ -11,6 +11,7 @@ impl<D: Disk> Shard<D> {
         let table = self.inner.table.borrow();
         let mut stats = self.inner.env.stats().clone();
         self.inner.files.fill_stats(&mut stats);
+        self.inner.backlog.fill_stats(&mut stats);
         stats.partitions = table.count() as u64;
         stats.journal_bytes_used = self.inner.journal.bytes_used();
         stats.pool_bytes = self.inner.env.disk.pool_size() as u64;

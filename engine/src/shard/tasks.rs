@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::{join, join4};
+use futures_util::future::{join, join5};
 
 use super::components::Shard;
 use super::space::admission::SpaceLevel;
@@ -33,14 +33,15 @@ impl<D: Disk> Shard<D> {
         if self.inner.env.core == CoreId(0) { self.inner.space.maintain_ballast().await } else { Ok(()) }
     }
 
-    /// Runs segment writing, checkpoints, read-ahead, scrubbing and file deletion until [`Shard::close`]. Spawn it
-    /// once.
+    /// Runs segment writing, backfill, checkpoints, read-ahead, scrubbing and file deletion until [`Shard::close`].
+    /// Spawn it once.
     pub async fn run_writer(&self) {
         let workers = self.inner.writer.run_segment_workers();
         let checkpoints =
             join(self.inner.checkpointer.run_checkpoints(), self.inner.journal.run_journal_preallocator());
         let maintenance = join(self.inner.scrubber.run_scrub(), self.inner.recycler.run_deletions());
-        join4(workers, checkpoints, self.inner.segment_reader.run_read_ahead(), maintenance).await;
+        let backfill = join(self.inner.backfiller.run_accounting(), self.inner.backfiller.run_backfill());
+        join5(workers, backfill, checkpoints, self.inner.segment_reader.run_read_ahead(), maintenance).await;
     }
 
     /// Starts all background tasks. The shard's clock advances every `tick` (50 to 100 ms), and `before_tick` runs
@@ -104,7 +105,7 @@ impl<D: Disk> Shard<D> {
     pub async fn refresh_disk_space(&self, now: Now) -> DiskResult<SpaceLevel> {
         self.inner
             .space
-            .refresh(now, || self.inner.buffer.unwritten_bytes() + self.inner.journal.frame().bytes())
+            .refresh(now, || self.inner.buffer.unwritten_bytes() + self.inner.journal.open_bytes())
             .await
     }
 }

@@ -1,6 +1,8 @@
 //! The engine on simulated machines: one program, one module a subject.
 
 mod allocator;
+mod backlog;
+mod backlog_operations;
 mod broken_checkpoint;
 mod broken_disk;
 mod clean_stop;
@@ -27,6 +29,7 @@ mod frames_in_flight;
 mod full_disk;
 mod fuzz;
 mod hand_over;
+mod lanes;
 mod large_batches;
 mod late_header;
 mod late_writes;
@@ -41,8 +44,8 @@ mod reuse;
 mod seeds;
 mod shard;
 mod shard_edges;
-mod shares;
 mod shown;
+mod simulated_disk;
 mod storage;
 mod transactions;
 mod universe;

@@ -5,9 +5,11 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `state` | The `WriteBuffer` type, its state and its invariants |
+//! | `bandwidth` | Estimates how much disk bandwidth the journal leaves for segment writes |
 //! | `memory` | Allocates I/O buffers, evicting written batches from memory when the pool runs low |
 //! | `schedule` | Chooses the partition that a segment worker writes next |
 
+pub(super) mod bandwidth;
 pub(super) mod memory;
 pub(super) mod schedule;
 pub(super) mod state;

@@ -12,13 +12,6 @@ use crate::shard::table::state::Partitions;
 /// A partition with this many unwritten bytes is written immediately, since waiting cannot make the transfer larger.
 const WRITE_DUE_BYTES: usize = IO_BYTES_MAX;
 
-/// With more dirty partitions than this, sealing a frame early is not worth the memory that the frame pins until all
-/// its partitions are written.
-const MANY_DIRTY_PARTITIONS: usize = 32;
-
-/// The factor by which the early-seal threshold grows above [`MANY_DIRTY_PARTITIONS`].
-const EARLY_SEAL_FACTOR: usize = 2;
-
 impl<D: Disk> WriteBuffer<D> {
     /// Schedules a partition's journaled batches to be written to segments, where the next retention pass can see them.
     /// Otherwise a partition with too little traffic to trigger a write would keep its records forever.
@@ -26,16 +19,6 @@ impl<D: Disk> WriteBuffer<D> {
         if table.partition(slot).is_some_and(|p| p.tail.unwritten_bytes() > 0) {
             self.state.borrow_mut().mark_write_due(table, slot);
             self.env.signals.writer_wakeup.notify();
-        }
-    }
-
-    /// The size at which the open frame is sealed while another is in flight. With few dirty partitions that size is
-    /// `minimum`.
-    pub(in crate::shard) fn early_seal_bytes(&self, minimum: usize) -> usize {
-        if self.state.borrow().dirty.len() > MANY_DIRTY_PARTITIONS {
-            minimum * EARLY_SEAL_FACTOR
-        } else {
-            minimum
         }
     }
 

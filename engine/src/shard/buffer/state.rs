@@ -4,6 +4,8 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use super::bandwidth::BandwidthEstimate;
+use crate::base::Instant;
 use crate::io::Disk;
 use crate::partition::tail::TailFrames;
 use crate::shard::env::ShardEnv;
@@ -26,6 +28,7 @@ pub(super) struct BufferState {
     /// Partitions that a checkpoint is waiting for. They must be written up to and including frame `force_below`.
     pub(super) forced: VecDeque<u32>,
     pub(super) force_below: u64,
+    pub(super) bandwidth: BandwidthEstimate,
 }
 
 impl<D: Disk> WriteBuffer<D> {
@@ -69,6 +72,32 @@ impl<D: Disk> WriteBuffer<D> {
         state.tails.discard_unwritten(unwritten_bytes);
     }
 
+    /// Records the commit of a flushed journal frame of `bytes`.
+    pub(in crate::shard) fn record_commit(&self, sealed: Instant, durable: Instant, bytes: u64) {
+        self.state.borrow_mut().bandwidth.record_commit(sealed, durable, bytes);
+    }
+
+    /// Records a write of `bytes` to a segment.
+    pub(in crate::shard) fn record_copy(&self, bytes: u64) {
+        self.state.borrow_mut().bandwidth.record_copy(bytes);
+        self.env.stats().segment_bytes += bytes;
+    }
+
+    /// Updates the estimate if a window has ended. Call it on every tick.
+    pub(in crate::shard) fn update_bandwidth(&self, now: Instant) {
+        self.state.borrow_mut().bandwidth.advance(now, self.env.stats().appends_waited);
+    }
+
+    /// Whether writing all new records a second time would slow the journal down.
+    pub(in crate::shard) fn is_disk_saturated(&self) -> bool {
+        self.state.borrow().bandwidth.is_saturated()
+    }
+
+    /// Whether an optional write of `bytes` would leave the journal enough bandwidth.
+    pub(in crate::shard) fn has_spare_bandwidth(&self, bytes: u64, now: Instant) -> bool {
+        self.state.borrow().bandwidth.allows(bytes, now)
+    }
+
     /// Asserts the invariants that hold at every await point.
     pub(in crate::shard) fn check(&self) {
         let state = self.state.borrow();
@@ -84,6 +113,7 @@ impl BufferState {
             write_due: VecDeque::new(),
             forced: VecDeque::new(),
             force_below: 0,
+            bandwidth: BandwidthEstimate::new(),
         }
     }
 }

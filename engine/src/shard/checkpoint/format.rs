@@ -5,7 +5,7 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 0–7 | magic: `RLCHKPT1`, `RLCHKPT2` or `RLCHKPT3` |
+//! | 0–7 | magic: `RLCHKPT1` to `RLCHKPT4` |
 //! | 8–15 | checkpoint generation; recovery uses the file with the higher one |
 //! | 16–17 | core |
 //! | 18–25 | sequence number of the last journal frame covered |
@@ -14,11 +14,11 @@
 //! | 42–49 | length of the partition data |
 //! | 50–53 | number of partitions |
 //! | 54–57 | CRC-32C of bytes 0–53 followed by the partition data |
-//! | … | partition data |
+//! | … | partition data; in version 4 it ends with the `journal_section` |
 //! | … | high watermarks (see `high_watermarks`), not included in the length above |
 //!
 //! Version 2 is written if a partition has flag 32 or producer state that version 1 cannot represent. Version 3 is
-//! written if a partition has `.txnindex` checksums.
+//! written if a partition has `.txnindex` checksums. Version 4 is written while there is a backlog or a relaxed lane.
 //!
 //! Each partition is encoded as:
 //!
@@ -34,6 +34,7 @@
 //! | producer state (see `log::producers`) | … |
 //! | with flag 4: corrupt ranges | … |
 //! | with flag 32: closed segments with aborted transactions (see `log::index`) | … |
+//! | with flag 64: deferred ranges (see `partition::deferred`) | 4, 56 each |
 //!
 //! | flag | meaning |
 //! |---|---|
@@ -43,17 +44,20 @@
 //! | 8 | there may be offset gaps between batches |
 //! | 16 | the log has been compacted |
 //! | 32 | the partition has transaction state |
+//! | 64 | the partition has deferred ranges |
 //!
 //! The open block is the last, partial 4 KiB block of the active segment. It is stored here instead of in the segment,
 //! so a block with acknowledged records is never rewritten unless another copy exists.
 
-use super::high_watermarks;
+use super::{high_watermarks, journal_section};
 use crate::base::{CoreId, LeaderEpoch, Offset, PartitionKey, TopicId};
 use crate::io::{BLOCK, FileName};
-use crate::journal::HighWatermarkEntry;
+use crate::journal::{HighWatermarkEntry, LanePosition};
 use crate::log::index::AbortedIndexes;
 use crate::log::{CorruptRanges, IndexTail, LeaderEpochs, ProducerTable, Segments};
+use crate::partition::deferred::DeferredRanges;
 use crate::partition::stored::PartitionState;
+use crate::shard::backlog::retained::RetainedFile;
 
 /// The maximum size of a checkpoint. Recovery reads no more than this, so a larger one must never be written.
 pub(crate) const CHECKPOINT_BYTES_MAX: u64 = 1 << 30;
@@ -66,6 +70,12 @@ const MAGIC_WITH_TRANSACTIONS: [u8; 8] = *b"RLCHKPT2";
 
 /// Marks a checkpoint with `.txnindex` checksums, which older releases would otherwise mistake for corruption.
 const MAGIC_WITH_CHECKSUMS: [u8; 8] = *b"RLCHKPT3";
+
+/// Marks a checkpoint with a backlog or a relaxed lane. Older releases would lose the records in either.
+const MAGIC_WITH_JOURNAL_SECTION: [u8; 8] = *b"RLCHKPT4";
+
+const MAGICS: [[u8; 8]; 4] =
+    [MAGIC, MAGIC_WITH_TRANSACTIONS, MAGIC_WITH_CHECKSUMS, MAGIC_WITH_JOURNAL_SECTION];
 
 /// The position of the version digit in the magic. The bytes before it are the same in all versions.
 const VERSION_AT: usize = 7;
@@ -86,6 +96,8 @@ const COMPACTED: u8 = 16;
 
 const TRANSACTIONS: u8 = 32;
 
+const DEFERRED: u8 = 64;
+
 impl PartitionState {
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.key.topic.0.as_bytes());
@@ -99,7 +111,8 @@ impl PartitionState {
                 | flag(!self.corrupt_ranges.is_empty(), CORRUPT_RANGES)
                 | flag(self.gaps, GAPS)
                 | flag(self.cleaned > Offset::ZERO, COMPACTED)
-                | flag(self.has_transactions(), TRANSACTIONS),
+                | flag(self.has_transactions(), TRANSACTIONS)
+                | flag(!self.deferred.is_empty(), DEFERRED),
         );
         if self.cleaned > Offset::ZERO {
             out.extend(self.cleaned.0.to_be_bytes());
@@ -119,6 +132,9 @@ impl PartitionState {
         }
         if self.has_transactions() {
             self.aborted.encode(out);
+        }
+        if !self.deferred.is_empty() {
+            self.deferred.encode(out);
         }
     }
 
@@ -167,6 +183,10 @@ impl PartitionState {
             aborted = read;
             at += used;
         }
+        let (mut deferred, used) =
+            if flags & DEFERRED == 0 { Default::default() } else { DeferredRanges::decode(&bytes[at..])? };
+        at += used;
+        deferred.clip(&segments);
         let is_valid = open.len() < BLOCK
             && u64::from(segments.active().bytes) % BLOCK as u64 == open.len() as u64
             && index_tail.base() == segments.active().base
@@ -188,6 +208,7 @@ impl PartitionState {
             epochs,
             producers,
             aborted,
+            deferred,
         };
         is_valid.then_some((state, at))
     }
@@ -208,6 +229,10 @@ pub struct Checkpoint {
     pub partitions: Vec<PartitionState>,
     /// The high watermarks of the replicated partitions.
     pub high_watermarks: Vec<HighWatermarkEntry>,
+    /// The position of the relaxed lane, if it is in use. The fields above describe the durable lane.
+    pub relaxed: Option<LanePosition>,
+    /// The journal files that hold the partitions' deferred ranges.
+    pub retained: Vec<RetainedFile>,
 }
 
 /// Encodes one partition in checkpoint format, as the payload of a `state` journal entry.
@@ -217,8 +242,9 @@ pub(crate) fn encode_state(state: &PartitionState) -> Vec<u8> {
     out
 }
 
-/// Decodes the output of [`encode_state`]. Returns `None` if it is invalid or has trailing bytes.
-pub(crate) fn decode_state(bytes: &[u8]) -> Option<PartitionState> {
+/// Decodes the payload of a `state` journal entry. Returns `None` if it is invalid or has trailing bytes.
+#[must_use]
+pub fn decode_state(bytes: &[u8]) -> Option<PartitionState> {
     PartitionState::decode(bytes).filter(|(_, used)| *used == bytes.len()).map(|(state, _)| state)
 }
 
@@ -248,6 +274,7 @@ pub(crate) fn begin(out: &mut Vec<u8>) {
 pub(crate) fn add(out: &mut Vec<u8>, partition: &PartitionState) {
     let has_checksums = partition.aborted.has_sums() || partition.index.aborted.has_sums();
     let needed = match partition.has_transactions() {
+        _ if !partition.deferred.is_empty() => MAGIC_WITH_JOURNAL_SECTION,
         true if has_checksums => MAGIC_WITH_CHECKSUMS,
         true => MAGIC_WITH_TRANSACTIONS,
         false => MAGIC,
@@ -256,9 +283,21 @@ pub(crate) fn add(out: &mut Vec<u8>, partition: &PartitionState) {
     partition.encode(out);
 }
 
+/// Appends the journal section after the last partition, unless an older version suffices.
+pub(crate) fn add_journal_section(
+    out: &mut Vec<u8>,
+    relaxed: Option<LanePosition>,
+    retained: &[RetainedFile],
+) {
+    if relaxed.is_some() || !retained.is_empty() || out.starts_with(&MAGIC_WITH_JOURNAL_SECTION) {
+        out[VERSION_AT] = MAGIC_WITH_JOURNAL_SECTION[VERSION_AT];
+        journal_section::encode(out, relaxed, retained);
+    }
+}
+
 /// Whether `bytes` starts with the magic of a supported checkpoint version.
 pub(crate) fn is_supported_version(bytes: &[u8]) -> bool {
-    [MAGIC, MAGIC_WITH_TRANSACTIONS, MAGIC_WITH_CHECKSUMS].iter().any(|magic| bytes.starts_with(magic))
+    MAGICS.iter().any(|magic| bytes.starts_with(magic))
 }
 
 /// Fills in the header. Returns false if the checkpoint is too large for recovery to read and must not be written.
@@ -297,7 +336,7 @@ pub(crate) fn is_newer(bytes: &[u8]) -> bool {
 pub(crate) fn has_corrupt_version(bytes: &[u8]) -> bool {
     let rest = bytes.get(MAGIC.len()..).unwrap_or_default();
     let verifies_as = |magic: &[u8; 8]| Checkpoint::decode(&[&magic[..], rest].concat()).is_some();
-    rest.is_empty() || [MAGIC, MAGIC_WITH_TRANSACTIONS, MAGIC_WITH_CHECKSUMS].iter().any(verifies_as)
+    rest.is_empty() || MAGICS.iter().any(verifies_as)
 }
 
 impl Checkpoint {
@@ -319,6 +358,8 @@ impl Checkpoint {
             next_sequence: u64_at(26)?,
             incarnation: u64_at(34)?,
             partitions: Vec::new(),
+            relaxed: None,
+            retained: Vec::new(),
             high_watermarks: high_watermarks::read(&bytes[HEADER_BYTES + body.len()..], u64_at(8)?),
         };
         let count = u32::from_be_bytes(header[50..54].try_into().ok()?);
@@ -327,6 +368,10 @@ impl Checkpoint {
             let (partition, used) = PartitionState::decode(&body[at..])?;
             at += used;
             checkpoint.partitions.push(partition);
+        }
+        if header.starts_with(&MAGIC_WITH_JOURNAL_SECTION) {
+            (checkpoint.relaxed, checkpoint.retained) = journal_section::decode(&body[at..])?;
+            return Some(checkpoint);
         }
         (at == body.len()).then_some(checkpoint)
     }

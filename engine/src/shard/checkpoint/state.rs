@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use crate::io::Disk;
 use crate::journal::HighWatermarkEntry;
+use crate::shard::backlog::state::Backlog;
 use crate::shard::buffer::state::WriteBuffer;
 use crate::shard::clock::state::ShardClock;
 use crate::shard::env::ShardEnv;
@@ -33,6 +34,7 @@ pub struct Checkpointer<D: Disk> {
     pub(super) space: Rc<SpaceMonitor<D>>,
     pub(super) buffer: Rc<WriteBuffer<D>>,
     pub(super) journal: Rc<Journal<D>>,
+    pub(super) backlog: Rc<Backlog<D>>,
     pub(super) files: Rc<SegmentFiles<D>>,
     pub(super) writer: Rc<SegmentWriter<D>>,
     /// A checkpoint is being taken.
@@ -61,6 +63,7 @@ impl<D: Disk> Checkpointer<D> {
         space: &Rc<SpaceMonitor<D>>,
         buffer: &Rc<WriteBuffer<D>>,
         journal: &Rc<Journal<D>>,
+        backlog: &Rc<Backlog<D>>,
         files: &Rc<SegmentFiles<D>>,
         writer: &Rc<SegmentWriter<D>>,
         generation: u64,
@@ -73,6 +76,7 @@ impl<D: Disk> Checkpointer<D> {
             space: Rc::clone(space),
             buffer: Rc::clone(buffer),
             journal: Rc::clone(journal),
+            backlog: Rc::clone(backlog),
             files: Rc::clone(files),
             writer: Rc::clone(writer),
             checkpointing: Cell::new(false),

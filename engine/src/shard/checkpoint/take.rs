@@ -1,23 +1,25 @@
 //! Schedules and writes checkpoints.
 //!
-//! 1. Write all batches that the checkpoint covers to their segments.
+//! 1. Write all batches that the checkpoint covers to their segments, or defer them.
 //! 2. Flush those files and their directory entries.
 //! 3. Overwrite the older of the two checkpoint files and flush it.
-//! 4. Free the journal files that the checkpoint covers.
+//! 4. Free the journal files that the checkpoint covers and the backlog does not need.
 //!
 //! If any step fails, the previous checkpoint remains valid.
 
 use std::time::Duration;
 
-use super::format::{CheckpointHeader, add, begin, file_name, seal};
+use super::format::{CheckpointHeader, add, add_journal_section, begin, file_name, seal};
 use super::high_watermarks;
 use super::state::{CheckpointSlot, Checkpointer};
 use crate::base::{Bug, Instant, Site, buggify, planted};
 use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, Open};
+use crate::journal::{Lane, LanePosition};
 use crate::log::names::SegmentFile;
 use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
 use crate::shard::health::causes::OfflineCause;
+use crate::shard::journal::ticket::Ticket;
 use crate::shard::transfer::yield_now;
 
 /// The number of partitions captured between yields, about 50 µs of work.
@@ -42,7 +44,7 @@ impl<D: Disk> Checkpointer<D> {
                 return;
             }
             let now = self.clock.now().mono;
-            if now < not_before || !self.journal.checkpoint_due() {
+            if now < not_before || !(self.journal.checkpoint_due() || self.backlog.needs_checkpoint()) {
                 wait.await;
                 continue;
             }
@@ -88,16 +90,16 @@ impl<D: Disk> Checkpointer<D> {
     }
 
     async fn take_checkpoint_locked(&self) -> DiskResult<bool> {
-        let included = self.journal.durable().0;
-        self.journal.begin_checkpoint();
-        if !self.force_writes(included).await? {
+        let covered = self.journal.begin_checkpoint();
+        if !self.force_writes(self.journal.commits()).await? {
             return Ok(false);
         }
         let mut out = std::mem::take(&mut self.state.borrow_mut().buffer);
         begin(&mut out);
         self.state.borrow_mut().captured_watermarks.clear();
+        self.backlog.begin_checkpoint();
         let partitions = self.capture(&mut out).await;
-        self.finish_checkpoint(out, partitions, included).await?;
+        self.finish_checkpoint(out, partitions, covered).await?;
         Ok(true)
     }
 
@@ -118,21 +120,21 @@ impl<D: Disk> Checkpointer<D> {
     }
 
     /// Flushes the files that the captured partitions depend on, writes the checkpoint and frees journal files. `out`
-    /// holds the encoded partitions, `partitions` is their count, and `included` is the sequence number of the last
-    /// frame that the checkpoint covers.
-    async fn finish_checkpoint(&self, mut out: Vec<u8>, partitions: u32, included: u64) -> DiskResult<()> {
-        let head = {
-            let state = self.state.borrow();
-            CheckpointHeader {
-                core: self.env.core,
-                generation: state.generation + 1,
-                included,
-                next_sequence: self.journal.sequence().max(included + 1),
-                incarnation: self.journal.incarnation(),
-            }
+    /// holds the encoded partitions, `partitions` is their count, and `covered` is the last frame of each lane
+    /// that the checkpoint covers.
+    async fn finish_checkpoint(&self, mut out: Vec<u8>, partitions: u32, covered: Ticket) -> DiskResult<()> {
+        let LanePosition { included, next_sequence, incarnation } =
+            self.journal.position(Lane::Durable, covered);
+        let head = CheckpointHeader {
+            core: self.env.core,
+            generation: self.generation() + 1,
+            included,
+            next_sequence,
+            incarnation,
         };
+        add_journal_section(&mut out, self.journal.relaxed_position(covered), &self.backlog.listed_files());
         if planted(Bug::ReuseBeforeSegmentsAreDurable) {
-            self.journal.release_checkpointed(included);
+            self.journal.release_checkpointed(covered);
             self.env.signals.files.notify();
         }
         self.files.flush_written().await?;
@@ -156,9 +158,10 @@ impl<D: Disk> Checkpointer<D> {
             let mut state = self.state.borrow_mut();
             state.generation = head.generation;
             state.buffer = out;
-            self.journal.release_checkpointed(if planted(Bug::TrimTooSoon) { u64::MAX } else { included });
+            self.journal.release_checkpointed(if planted(Bug::TrimTooSoon) { Ticket::MAX } else { covered });
             self.env.stats().checkpoints += 1;
         }
+        self.backlog.finish_checkpoint().await;
         self.journal.remove_failed_journals().await;
         self.env.signals.files.notify();
         self.env.signals.writer_wakeup.notify();
@@ -194,7 +197,7 @@ impl<D: Disk> Checkpointer<D> {
         Ok(())
     }
 
-    /// Waits until all batches in frames up to `included` are written to segments. Returns false if the shard is
+    /// Waits until all batches in commits up to `included` are written or deferred. Returns false if the shard is
     /// shutting down while a segment or the journal cannot be written.
     ///
     /// # Errors
@@ -303,6 +306,6 @@ impl<D: Disk> Checkpointer<D> {
             count += 1;
         }
         self.state.borrow_mut().captured_watermarks = watermarks;
-        self.finish_checkpoint(out, count, self.journal.durable().0).await
+        self.finish_checkpoint(out, count, self.journal.durable()).await
     }
 }

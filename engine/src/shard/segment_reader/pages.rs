@@ -148,13 +148,15 @@ impl<D: Disk> SegmentReader<D> {
         let loading = PageLoadGuard { reader: self, id };
         self.free_memory_for_read(&self.env.disk);
         let (at, began) = (id.number * IO_BYTES_MAX as u64, self.env.disk.now());
-        let chunk = match is_cached {
+        let is_deferred = self.backlog.overlaps(id.key, id.base, at, IO_BYTES_MAX);
+        let chunk = match is_cached && !is_deferred {
             true => self.env.disk.read_cached(file, at, IO_BYTES_MAX).await?,
-            false => self.env.disk.read(file, at, IO_BYTES_MAX).await?,
+            false => self.backlog.read((id.key, id.base), file, at, IO_BYTES_MAX).await?,
         };
         let mut state = self.state.borrow_mut();
         let table = self.table.borrow();
         match is_cached {
+            _ if is_deferred => {}
             true => state.latency.record_cached(began, self.env.disk.now()),
             false => state.latency.record_direct(began, self.env.disk.now()),
         }

@@ -196,7 +196,7 @@ impl<D: Disk> SegmentReader<D> {
         parts: &[ReadPart],
     ) -> Result<Vec<DiskResult<D::Chunk>>, DiskError> {
         let ranges: Vec<(u64, usize)> = parts.iter().map(|part| (part.at, part.len)).collect();
-        Ok(self.env.disk.read_beside(source.file()?, &ranges).await)
+        Ok(self.backlog.read_beside((source.key, source.base), source.file()?, &ranges).await)
     }
 
     /// Splits `position..end` into disk reads.
@@ -253,7 +253,7 @@ impl<D: Disk> SegmentReader<D> {
         len: usize,
     ) -> Result<D::Chunk, DiskError> {
         self.free_memory_for_read(&self.env.disk);
-        self.env.disk.read(source.file()?, at, len).await
+        self.backlog.read((source.key, source.base), source.file()?, at, len).await
     }
 
     /// After a failed read of `part`, bisects the `needed` range within it. Appends the bytes before the first

@@ -8,6 +8,7 @@ use super::read_latency::ReadLatencyTracker;
 use crate::base::{Instant, PartitionKey, Signal};
 use crate::io::Disk;
 use crate::partition::probes::ProbeBudget;
+use crate::shard::backlog::state::Backlog;
 use crate::shard::buffer::state::WriteBuffer;
 use crate::shard::clock::state::ShardClock;
 use crate::shard::env::ShardEnv;
@@ -22,6 +23,7 @@ pub(crate) struct SegmentReader<D: Disk> {
     pub(super) health: Rc<Health<D>>,
     pub(super) table: Rc<PartitionTable<D>>,
     pub(super) buffer: Rc<WriteBuffer<D>>,
+    pub(super) backlog: Rc<Backlog<D>>,
     pub(super) files: Rc<SegmentFiles<D>>,
     /// Notified when a page has been read from disk.
     pub(super) loaded: Signal,
@@ -43,6 +45,7 @@ impl<D: Disk> SegmentReader<D> {
         health: &Rc<Health<D>>,
         table: &Rc<PartitionTable<D>>,
         buffer: &Rc<WriteBuffer<D>>,
+        backlog: &Rc<Backlog<D>>,
         files: &Rc<SegmentFiles<D>>,
     ) -> Rc<Self> {
         Rc::new(SegmentReader {
@@ -51,6 +54,7 @@ impl<D: Disk> SegmentReader<D> {
             health: Rc::clone(health),
             table: Rc::clone(table),
             buffer: Rc::clone(buffer),
+            backlog: Rc::clone(backlog),
             files: Rc::clone(files),
             loaded: Signal::new(),
             state: RefCell::new(SegmentReaderState::new()),

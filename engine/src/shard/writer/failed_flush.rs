@@ -26,7 +26,7 @@ impl<D: Disk> SegmentWriter<D> {
             return Ok(());
         }
         let Some(file) = self.open_active(slot).await? else { return Ok(()) };
-        let (log, mut at, end, flush_failures, dropped) = {
+        let (log, at, end, flush_failures, dropped) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             let log = partition.file_key(SegmentFile::Log);
@@ -37,14 +37,17 @@ impl<D: Disk> SegmentWriter<D> {
         if at < end && (dropped || !self.verify_unflushed_batches(slot, at).await?) {
             return Err(lost());
         }
-        while at < end {
-            let bytes = (end - at).min(IO_BYTES_MAX as u64) as usize;
-            let chunk = self.env.disk.read(&file, at, bytes).await?;
-            if chunk.len() < bytes {
-                return Err(lost());
+        let written =
+            self.table.borrow_mut().partition(slot).map(|p| p.deferred.written_parts(log.base, at..end));
+        for part in written.unwrap_or_default() {
+            for at in part.clone().step_by(IO_BYTES_MAX) {
+                let bytes = (part.end - at).min(IO_BYTES_MAX as u64) as usize;
+                let chunk = self.env.disk.read(&file, at, bytes).await?;
+                if chunk.len() < bytes {
+                    return Err(lost());
+                }
+                self.env.disk.write(&file, at, chunk).await?;
             }
-            self.env.disk.write(&file, at, chunk).await?;
-            at += bytes as u64;
         }
         let mut table = self.table.borrow_mut();
         if let Some(partition) = table.partition(slot) {

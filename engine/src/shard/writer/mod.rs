@@ -3,10 +3,12 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `state` | The `SegmentWriter` type, its state and its invariants |
+//! | `defer` | Leaves gathered batches in the journal instead of writing them to their segment |
 //! | `failed_flush` | Recovers the active segment after a failed flush |
 //! | `shutdown` | Seals the active segments and writes the partition metadata files at a clean shutdown |
 //! | `write` | The segment writer: copies acknowledged batches from memory to their segment files |
 
+pub(super) mod defer;
 pub(super) mod failed_flush;
 pub(super) mod shutdown;
 pub(super) mod state;

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use crate::io::{Disk, DiskError};
 use crate::partition::hosted::Partition;
+use crate::shard::backlog::state::Backlog;
 use crate::shard::buffer::state::WriteBuffer;
 use crate::shard::clock::state::ShardClock;
 use crate::shard::env::ShardEnv;
@@ -25,6 +26,7 @@ pub(crate) struct SegmentWriter<D: Disk> {
     pub(super) space: Rc<SpaceMonitor<D>>,
     pub(super) buffer: Rc<WriteBuffer<D>>,
     pub(super) recycler: Rc<FileRecycler<D>>,
+    pub(super) backlog: Rc<Backlog<D>>,
     pub(super) files: Rc<SegmentFiles<D>>,
     pub(super) segment_reader: Rc<SegmentReader<D>>,
     pub(super) verifier: Rc<SegmentVerifier<D>>,
@@ -52,6 +54,7 @@ impl<D: Disk> SegmentWriter<D> {
         space: &Rc<SpaceMonitor<D>>,
         buffer: &Rc<WriteBuffer<D>>,
         recycler: &Rc<FileRecycler<D>>,
+        backlog: &Rc<Backlog<D>>,
         files: &Rc<SegmentFiles<D>>,
         segment_reader: &Rc<SegmentReader<D>>,
         verifier: &Rc<SegmentVerifier<D>>,
@@ -64,6 +67,7 @@ impl<D: Disk> SegmentWriter<D> {
             space: Rc::clone(space),
             buffer: Rc::clone(buffer),
             recycler: Rc::clone(recycler),
+            backlog: Rc::clone(backlog),
             files: Rc::clone(files),
             segment_reader: Rc::clone(segment_reader),
             verifier: Rc::clone(verifier),

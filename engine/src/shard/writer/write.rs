@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 use super::state::SegmentWriter;
 use crate::base::{Bug, Offset, Site, buggify, planted};
-use crate::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Slice};
+use crate::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX};
 use crate::log::names::SegmentFile;
 use crate::log::segments::BatchLocation;
 use crate::partition::next_write::{GatheredWrite, SegmentFailure, SegmentWriteStep};
@@ -125,15 +125,15 @@ impl<D: Disk> SegmentWriter<D> {
         loop {
             let step = {
                 let mut table = self.table.borrow_mut();
-                let preallocate = self.space.space_level() == SpaceLevel::Plenty;
                 let Some(partition) = table.partition(slot) else { return Ok(()) };
-                partition.next_step(gathered, preallocate)
+                partition.next_step(gathered)
             };
             match step {
                 SegmentWriteStep::Idle => return Ok(()),
                 SegmentWriteStep::Open => drop(self.open_active(slot).await?),
                 SegmentWriteStep::Buffer => {
-                    gathered.buffer_all();
+                    gathered.keep_open_block();
+                    self.buffer.record_copy(gathered.bytes as u64);
                     self.complete_segment_write(slot, gathered, None).await?;
                     if !self.buffer.should_keep_writing(&self.table.borrow(), slot) {
                         return Ok(());
@@ -141,12 +141,8 @@ impl<D: Disk> SegmentWriter<D> {
                 }
                 SegmentWriteStep::SyncDirectory(dir) => self.sync_segment_dir(slot, &dir).await?,
                 SegmentWriteStep::Roll => self.roll_segment(slot).await?,
-                SegmentWriteStep::Write { file, at, allocate } => {
-                    if let Some(bytes) = allocate {
-                        self.preallocate_segment(slot, &file, bytes).await?;
-                    }
-                    self.write_blocks(&file, at, gathered).await?;
-                    self.complete_segment_write(slot, gathered, Some(&file)).await?;
+                SegmentWriteStep::Write { file, at } => {
+                    self.write_or_defer(slot, &file, at, gathered).await?;
                     let table = self.table.borrow();
                     if !self.buffer.should_keep_writing(&table, slot) {
                         return Ok(());
@@ -156,19 +152,50 @@ impl<D: Disk> SegmentWriter<D> {
         }
     }
 
-    /// Preallocates a segment file up to `bytes`, without using reserved disk space. Running out of space is not an
-    /// error here, because the data itself may still fit.
-    async fn preallocate_segment(&self, slot: u32, file: &D::File, bytes: u64) -> DiskResult<()> {
+    async fn write_or_defer(
+        &self,
+        slot: u32,
+        file: &SegmentHandle<D>,
+        at: u64,
+        gathered: &mut GatheredWrite<D::Chunk>,
+    ) -> DiskResult<()> {
+        let deferral = self.plan_deferral(slot, gathered);
+        if deferral.is_none() || self.uses_extents(slot) {
+            self.preallocate_segment(slot, file, gathered.bytes).await?;
+        }
+        if let Some(start) = deferral
+            && self.defer_blocks(slot, file, (at, start), gathered).await?
         {
+            return self.complete_segment_write(slot, gathered, None).await;
+        }
+        self.write_blocks(file, at, gathered).await?;
+        self.buffer.record_copy(gathered.bytes as u64);
+        self.complete_segment_write(slot, gathered, Some(file)).await
+    }
+
+    /// Whether the partition needs allocated blocks even while its copies are deferred.
+    fn uses_extents(&self, slot: u32) -> bool {
+        self.table.borrow_mut().partition(slot).is_some_and(|p| p.largest_extent_bytes > 0)
+    }
+
+    /// Grows a segment file ahead of a write of `appended` bytes, without using reserved disk space. Running out of
+    /// space is not an error here, because the data itself may still fit.
+    async fn preallocate_segment(&self, slot: u32, file: &D::File, appended: usize) -> DiskResult<()> {
+        if self.space.space_level() != SpaceLevel::Plenty {
+            return Ok(());
+        }
+        let bytes = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
+            let Some(bytes) = partition.segment_growth(appended) else { return Ok(()) };
             let additional = bytes.saturating_sub(partition.segment.reserved);
             if !self.space.has_space_for(additional) || buggify(Site::NothingAhead) {
                 partition.segment.allocated = partition.segment.reserved;
                 return Ok(());
             }
             self.space.record_admitted(additional);
-        }
+            bytes
+        };
         let allocated = self.env.disk.allocate(file, bytes).await;
         if let Err(error) = &allocated
             && !self.space.record_if_out_of_space(error)
@@ -245,13 +272,13 @@ impl<D: Disk> SegmentWriter<D> {
         mut at: u64,
         gathered: &mut GatheredWrite<D::Chunk>,
     ) -> DiskResult<()> {
-        let total = gathered.open.len() + gathered.slices.iter().map(|s| s.len()).sum::<usize>();
+        let total = gathered.total_bytes();
         let mut blocks = total / BLOCK * BLOCK;
         assert!(
             gathered.extent_bytes == 0 || blocks == total,
             "the data before an extent must be block-aligned"
         );
-        let mut source = GatherCursor { open: &gathered.open, slices: &gathered.slices, index: 0, offset: 0 };
+        let mut copied = 0;
         while blocks > 0 {
             let mut chunks: SmallVec<[D::Chunk; BUFFERS_IN_FLIGHT]> = SmallVec::new();
             while blocks > 0 && chunks.len() < BUFFERS_IN_FLIGHT {
@@ -263,7 +290,8 @@ impl<D: Disk> SegmentWriter<D> {
                     self.env.disk.take(bytes)
                 };
                 let Some(mut buffer) = taken else { break };
-                source.fill(&mut buffer[..bytes]);
+                gathered.copy_to(copied, &mut buffer[..bytes]);
+                copied += bytes;
                 chunks.push(self.env.disk.seal(buffer, bytes));
                 blocks -= bytes;
             }
@@ -271,15 +299,11 @@ impl<D: Disk> SegmentWriter<D> {
             drop(chunks);
             self.env.signals.capacity_freed.notify();
         }
-        gathered.next_open.clear();
-        gathered.next_open.resize(total % BLOCK, 0);
-        source.fill(&mut gathered.next_open);
-        gathered.last.iter().for_each(|slice| gathered.next_open.extend_from_slice(slice));
-        std::mem::swap(&mut gathered.open, &mut gathered.next_open);
+        gathered.keep_open_block();
         Ok(())
     }
 
-    /// Advances the partition past the batches that are now in the segment or the open block, and writes any index
+    /// Advances the partition past the batches that are now written, deferred or in the open block, and writes any index
     /// blocks that have become full.
     async fn complete_segment_write(
         &self,
@@ -292,7 +316,6 @@ impl<D: Disk> SegmentWriter<D> {
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             let bytes = partition.apply_write(gathered, self.clock.now());
             self.buffer.mark_written(bytes);
-            self.env.stats().segment_bytes += bytes as u64;
             if let Some(file) = file {
                 self.files.mark_unflushed(partition.file_key(SegmentFile::Log), file);
             }
@@ -418,33 +441,5 @@ impl<D: Disk> SegmentWriter<D> {
     /// Runs the segment workers until the shard closes.
     pub(in crate::shard) async fn run_segment_workers(&self) {
         join_all((0..WORKERS_WHEN_LAGGING).map(|number| self.run_segment_worker(number >= WORKERS))).await;
-    }
-}
-
-/// A read cursor over the open block followed by the gathered slices.
-struct GatherCursor<'a, C> {
-    open: &'a [u8],
-    slices: &'a [Slice<C>],
-    index: usize,
-    offset: usize,
-}
-
-impl<C: std::ops::Deref<Target = [u8]>> GatherCursor<'_, C> {
-    fn fill(&mut self, mut out: &mut [u8]) {
-        let n = out.len().min(self.open.len());
-        out[..n].copy_from_slice(&self.open[..n]);
-        self.open = &self.open[n..];
-        out = &mut out[n..];
-        while !out.is_empty() {
-            let slice = &self.slices[self.index][self.offset..];
-            let n = out.len().min(slice.len());
-            out[..n].copy_from_slice(&slice[..n]);
-            out = &mut out[n..];
-            self.offset += n;
-            if n == slice.len() {
-                self.index += 1;
-                self.offset = 0;
-            }
-        }
     }
 }

@@ -1,0 +1,197 @@
+//! The backlog: deferred copies, reads from retained journal files, and backfill.
+
+mod bandwidth;
+mod faults;
+
+use std::ops::Range;
+use std::time::Duration;
+
+use engine::base::{LeaderEpoch, Offset, Site, decide};
+use engine::config::TopicSettings;
+use engine::record::HEADER_BYTES;
+use engine::shard::{Shard, ShardSettings, SpaceLimits};
+use sim::{SimDisk, World};
+
+use crate::storage::{self, batch, hosted, journals, key, produce, read_all};
+
+const PARTITIONS: i32 = 2;
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Defers every write immediately, and never backfills in the background.
+const ACCUMULATE: &[Site] = &[Site::DeferCopy, Site::WriteAtOnce, Site::HoldBackfill];
+
+fn force(sites: &'static [Site]) {
+    decide(Some(Box::new(|site| sites.contains(&site))));
+}
+
+async fn open_with(world: &World, backlog_bytes_max: Option<u64>) -> Shard<SimDisk> {
+    let topic = TopicSettings { segment_bytes: 700_000, retention_ms: None, ..TopicSettings::default() };
+    let settings = ShardSettings { backlog_bytes_max, ..journals(256 << 10) };
+    let (shard, _) = storage::open(world, 8 << 20, &hosted(PARTITIONS, &topic), settings).await;
+    world.run_clock(&shard, SECOND / 20);
+    shard
+}
+
+async fn open(world: &World) -> Shard<SimDisk> {
+    open_with(world, Some(1 << 30)).await
+}
+
+/// Most batches span a few blocks. Some are tiny and some become extents, which ends a deferred range.
+fn numbered(partition: i32, number: usize) -> Vec<u8> {
+    let bytes = match number % 40 {
+        7 => 30,
+        29 => 150_000,
+        _ => 9_000 + number * 977 % 9_000,
+    };
+    batch((1 + number * 2 + partition as usize) as u8, bytes)
+}
+
+async fn send(world: &World, shard: &Shard<SimDisk>, numbers: Range<usize>) {
+    for number in numbers {
+        for partition in 0..PARTITIONS {
+            produce(world, shard, key(partition), &numbered(partition, number)).await;
+        }
+    }
+}
+
+async fn check(shard: &Shard<SimDisk>, numbers: impl Iterator<Item = usize> + Clone) {
+    for partition in 0..PARTITIONS {
+        let found = read_all(shard, key(partition)).await;
+        assert_eq!(found.len(), numbers.clone().count());
+        for ((offset, found), number) in found.iter().zip(numbers.clone()) {
+            assert!(found[HEADER_BYTES..] == numbered(partition, number)[HEADER_BYTES..], "offset {offset}");
+        }
+    }
+    assert_eq!(shard.stats().corruptions_found, 0);
+}
+
+/// A machine that lost power with a backlog, after `batches` batches per partition.
+fn crashed_with_backlog(seed: u64, batches: usize) -> World {
+    force(ACCUMULATE);
+    let world = World::new(seed);
+    world.run(async move |w| {
+        let shard = open(&w).await;
+        send(&w, &shard, 0..batches).await;
+        shard.checkpointer().checkpoint_both().await.unwrap();
+        assert!(shard.stats().backlog_bytes > shard.stats().bytes_in / 2, "{:?}", shard.stats());
+    });
+    world.crash();
+    world
+}
+
+fn assert_no_backlog_on_disk(world: &World) {
+    assert!(!world.has_file(|name| name.contains("/map-")));
+    assert!(world.file_names(|name| name.contains("/journal-")).len() <= 5);
+    for (name, bytes) in world.files(|name| name.contains("/checkpoint-")) {
+        assert!(bytes.starts_with(b"RLCHKPT1"), "older releases refuse {name}");
+    }
+}
+
+#[test]
+fn backlog_survives_a_crash_without_being_read_and_is_backfilled_when_idle() {
+    let world = crashed_with_backlog(1, 250);
+    world.run(async |w| {
+        let before = w.counters().bytes_read;
+        let shard = open(&w).await;
+        let backlog = shard.stats().backlog_bytes;
+        assert!(w.counters().bytes_read - before < backlog / 5);
+        check(&shard, 0..250).await;
+        assert!(shard.stats().backlog_bytes_read >= backlog);
+        force(&[]);
+        w.sleep(5 * SECOND).await;
+        let stats = shard.stats();
+        assert_eq!(
+            (stats.backlog_bytes, stats.backlog_file_bytes, stats.backlog_bytes_backfilled),
+            (0, 0, backlog)
+        );
+        assert_no_backlog_on_disk(&w);
+    });
+    world.crash();
+    world.run(async |w| check(&open(&w).await, 0..250).await);
+}
+
+#[test]
+fn clean_stop_completes_the_segments_unless_the_backlog_is_unlimited() {
+    let world = crashed_with_backlog(2, 60);
+    world.run(async |w| {
+        let shard = open_with(&w, None).await;
+        shard.close(w.now()).await.unwrap();
+        assert_eq!(shard.stats().backlog_bytes_backfilled, 0);
+    });
+    world.crash();
+    assert!(
+        world
+            .files(|name| name.contains("/checkpoint-"))
+            .iter()
+            .all(|(_, bytes)| bytes.starts_with(b"RLCHKPT4"))
+    );
+    let served = world.run(async |w| {
+        let shard = open(&w).await;
+        check(&shard, 0..60).await;
+        let served = read_all(&shard, key(0)).await;
+        shard.close(w.now()).await.unwrap();
+        assert_no_backlog_on_disk(&w);
+        served
+    });
+    world.crash();
+    let segments = world.files(|name| name.contains("/0/") && name.ends_with(".log"));
+    assert!(segments.into_iter().flat_map(|file| file.1).eq(served.into_iter().flat_map(|batch| batch.1)));
+}
+
+#[test]
+fn new_records_are_copied_at_the_limit() {
+    force(ACCUMULATE);
+    for limit in [0, 300_000] {
+        World::new(3).run(async move |w| {
+            let shard = open_with(&w, Some(limit)).await;
+            send(&w, &shard, 0..40).await;
+            let stats = shard.stats();
+            assert!((limit / 2..=limit).contains(&stats.backlog_bytes), "{stats:?}");
+            assert_eq!(stats.backlog_limit_hits > 0, limit > 0);
+        });
+    }
+}
+
+#[test]
+fn positions_that_are_rewritten_after_a_truncation_return_the_new_batches() {
+    force(ACCUMULATE);
+    for kept in [0, 2] {
+        let world = World::new(4);
+        world.run(async move |w| {
+            let shard = open(&w).await;
+            // The first state entry starts a new file, which then holds both versions of the positions.
+            for (epoch, numbers) in [(1, 0..3), (2, 10..13)] {
+                send(&w, &shard, numbers).await;
+                for partition in 0..PARTITIONS {
+                    shard.truncate(key(partition), Offset(kept as i64), LeaderEpoch(epoch)).await.unwrap();
+                }
+            }
+            send(&w, &shard, 14..17).await;
+            shard.checkpointer().checkpoint_both().await.unwrap();
+        });
+        world.crash();
+        world.run(async move |w| {
+            let shard = open(&w).await;
+            check(&shard, (0..kept).chain(14..17)).await;
+            assert!(shard.stats().backlog_bytes_read > 0);
+        });
+    }
+}
+
+#[test]
+fn nearly_full_disk_gets_the_retained_files_back() {
+    let world = crashed_with_backlog(5, 60);
+    world.run(async |w| {
+        let shard = open(&w).await;
+        shard.space().set_space_limits(SpaceLimits { floor: Some(4 << 20), ballast: 0, shards: 1 });
+        let capacity = w.used() + (3 << 20);
+        w.faults(|f| f.capacity = Some(capacity));
+        force(&[]);
+        for _ in 0..200 {
+            shard.poll_disk_space(w.now()).await.unwrap();
+            w.sleep(SECOND / 4).await;
+        }
+        assert_no_backlog_on_disk(&w);
+        check(&shard, 0..60).await;
+    });
+}

@@ -1,0 +1,113 @@
+//! Decides when to backfill, and which partitions.
+//!
+//! The oldest ranges come first, so journal files are released in order. Old files also hold the fewest live bytes,
+//! because retention has already deleted the records of short-lived topics.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::state::Backfiller;
+use super::step::STEP_BYTES;
+use crate::base::{Instant, Site, buggify};
+use crate::io::{Disk, DiskResult};
+use crate::shard::backlog::read::Unreadable;
+use crate::shard::transfer::yield_now;
+
+/// The number of partitions that are backfilled concurrently when the work cannot wait.
+pub(crate) const URGENT_CONCURRENCY: usize = 4;
+
+/// How often the backlog's size and files are recomputed, which takes a scan of all ranges.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a partition is skipped after its backfill fails.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+impl<D: Disk> Backfiller<D> {
+    /// Updates the bandwidth estimate and the backlog's accounts until the shard closes.
+    pub(in crate::shard) async fn run_accounting(&self) {
+        let mut refresh_at = Instant(0);
+        while !self.health.is_closing() {
+            let ticked = self.env.signals.ticked.wait();
+            let now = self.clock.now().mono;
+            self.buffer.update_bandwidth(now);
+            if now >= refresh_at && !self.backlog.is_empty() {
+                refresh_at = now.after(REFRESH_INTERVAL);
+                self.backlog.refresh();
+                self.backlog.release_spare_files().await;
+            }
+            ticked.await;
+        }
+    }
+
+    /// Backfills with spare bandwidth, or to release disk space, until shutdown begins.
+    pub(in crate::shard) async fn run_backfill(&self) {
+        while !self.health.is_draining() && !self.health.is_closing() && !self.env.settings().read_only {
+            let concurrency = self.concurrency();
+            if concurrency == 0 || self.backfill_oldest(concurrency).await == Ok(false) {
+                self.env.signals.ticked.wait().await;
+            }
+        }
+    }
+
+    /// The number of partitions to backfill now.
+    fn concurrency(&self) -> usize {
+        if self.backlog.is_empty() || buggify(Site::HoldBackfill) {
+            0
+        } else if self.space.is_low_on_space() {
+            // Use more space only once the files that are already copied have been released.
+            self.backlog.refresh();
+            usize::from(!self.backlog.needs_checkpoint())
+        } else if self.backlog.wastes_space() {
+            URGENT_CONCURRENCY
+        } else {
+            usize::from(self.buffer.has_spare_bandwidth(STEP_BYTES, self.clock.now().mono))
+        }
+    }
+
+    /// Takes one step for each of the `count` partitions with the oldest ranges. Returns false if there is none.
+    ///
+    /// # Errors
+    /// Returns the error of a failed step. That partition is skipped for a while, or for the rest of a shutdown.
+    pub(in crate::shard) async fn backfill_oldest(&self, count: usize) -> DiskResult<bool> {
+        let slots = self.oldest_partitions(count);
+        if slots.is_empty() {
+            return Ok(false);
+        }
+        let steps = join_all(slots.into_iter().map(|slot| self.step_or_postpone(slot))).await;
+        // A step may end without I/O.
+        yield_now().await;
+        steps.into_iter().collect::<DiskResult<()>>().map(|()| true)
+    }
+
+    /// Ends the delay for partitions whose backfill has failed.
+    pub(in crate::shard) fn retry_failed(&self) {
+        self.table.borrow_mut().iter_mut().for_each(|partition| partition.backfill_retry_at = Instant(0));
+    }
+
+    fn oldest_partitions(&self, count: usize) -> Vec<u32> {
+        let (table, now) = (self.table.borrow(), self.clock.now().mono);
+        let candidates = table.slots().iter().zip(0..).filter_map(|(partition, slot)| {
+            let partition =
+                partition.as_deref().filter(|p| !p.is_quiesced() && p.backfill_retry_at <= now)?;
+            Some((partition.deferred.as_slice().first()?.first, slot))
+        });
+        let mut candidates: Vec<_> = candidates.collect();
+        if candidates.len() > count {
+            candidates.select_nth_unstable(count);
+        }
+        candidates.into_iter().take(count).map(|(_, slot)| slot).collect()
+    }
+
+    async fn step_or_postpone(&self, slot: u32) -> DiskResult<()> {
+        let result = self.step(slot, Unreadable::Fail).await;
+        if let Err(error) = &result
+            && let Some(partition) = self.table.borrow_mut().partition(slot)
+        {
+            let delay = if self.health.is_draining() { Duration::MAX } else { RETRY_INTERVAL };
+            partition.backfill_retry_at = self.clock.now().mono.after(delay);
+            tracing::warn!(topic = %self.env.topic_name(partition.key), partition = %partition.key, %error, "backfill failed; the records stay in the journal until a retry succeeds");
+        }
+        result
+    }
+}
