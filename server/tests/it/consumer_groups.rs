@@ -8,7 +8,7 @@ use engine::metadata::{Operation, ResourceType};
 use uuid::Uuid;
 use wire::{
     ErrorCode, Message, Reader, consumer_group_describe as describe, consumer_group_heartbeat as heartbeat,
-    create_acls, describe_groups, find_coordinator, list_groups, offset_commit, offset_fetch,
+    create_acls, describe_groups, find_coordinator, leave_group, list_groups, offset_commit, offset_fetch,
 };
 
 const GROUP: &str = "shop";
@@ -109,6 +109,25 @@ fn a_group_is_listed_and_described_as_what_it_is() {
         let body = client.call(6, &describe_groups::Request { groups: vec![GROUP], ..Default::default() });
         let classic = describe_groups::Response::decode(6, &mut Reader::new(&body)).unwrap();
         assert_eq!(classic.groups[0].error_code, ErrorCode::GroupIdNotFound, "it is no classic group");
+    }
+}
+
+#[test]
+fn leave_group_evicts_a_member_by_member_id_or_instance_id() {
+    let (_broker, mut client) = started();
+    for (member, member_id, group_instance_id) in [("one", "one", None), ("two", "", Some("host-2"))] {
+        let join = heartbeat::Request { instance_id: group_instance_id, ..joins(member, "orders") };
+        let joined = beat(&mut client, 1, &join);
+        assert_eq!(joined.error_code, ErrorCode::None);
+        let members = vec![leave_group::Member { member_id, group_instance_id, ..Default::default() }];
+        let request = leave_group::Request { group_id: GROUP, members, ..Default::default() };
+        for expected in [ErrorCode::None, ErrorCode::UnknownMemberId] {
+            let body = client.call(5, &request);
+            let response = leave_group::Response::decode(5, &mut Reader::new(&body)).unwrap();
+            assert_eq!(response.members[0].error_code, expected, "{member}");
+        }
+        let next = heartbeat::Request { member_epoch: joined.member_epoch, ..join };
+        assert_eq!(beat(&mut client, 1, &next).error_code, ErrorCode::UnknownMemberId);
     }
 }
 

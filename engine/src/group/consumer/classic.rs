@@ -169,7 +169,7 @@ impl ConsumerGroup {
         if self.must_rejoin(&member.id, holding) { Err(GroupError::RebalanceInProgress) } else { Ok(()) }
     }
 
-    /// The member of the classic protocol that leaves.
+    /// The id of the member that a LeaveGroup request names. Administrators use it to evict members of either protocol.
     pub(crate) fn leaver(&self, leaver: &LeavingMember) -> Result<String, GroupError> {
         let id = match &leaver.instance {
             None => &leaver.member,
@@ -181,8 +181,7 @@ impl ConsumerGroup {
                 id
             }
         };
-        let known = self.members.get(id).filter(|m| m.classic.is_some());
-        known.map(|m| m.id.clone()).ok_or(GroupError::UnknownMemberId)
+        self.members.get(id).map(|m| m.id.clone()).ok_or(GroupError::UnknownMemberId)
     }
 }
 
