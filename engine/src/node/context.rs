@@ -6,6 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use super::catalog::{Catalog, TopicEntry};
 use super::mailbox::message::{CoreMessage, CoreTask, Mailbox};
 use super::mailbox::registry::ComponentRegistry;
@@ -49,12 +51,13 @@ impl<R: Runtime> CoreContext<R> {
         shard: Shard<R::Disk>,
         catalog: Catalog,
     ) -> Rc<Self> {
+        let counters = Rc::<Counters>::default();
         let context = Rc::new(CoreContext {
             runtime,
             id,
-            counters: Rc::default(),
             clocks: Rc::default(),
-            mailbox: Mailbox::new(id, node.cores),
+            mailbox: Mailbox::new(id, node.cores, counters.clone()),
+            counters,
             node,
             log_limiter: LogRateLimiter::default(),
             metadata_applied: Signal::new(),
@@ -96,6 +99,24 @@ impl<R: Runtime> CoreContext<R> {
         };
         self.mailbox.send(to, CoreMessage::Run(Box::new(task)));
         *self.mailbox.call_result(id).await.downcast().expect("the result has the return type of the call")
+    }
+
+    /// Runs `work` on several cores concurrently, each with its own input. Returns the results in input order.
+    pub(super) async fn call_each<C, I, T, F, W>(
+        &self,
+        local: &Rc<C>,
+        inputs: impl IntoIterator<Item = (CoreId, I)>,
+        work: W,
+    ) -> Vec<T>
+    where
+        C: 'static,
+        I: Send + 'static,
+        T: Send + 'static,
+        F: Future<Output = T> + 'static,
+        W: FnOnce(Rc<C>, I) -> F + Copy + Send + 'static,
+    {
+        let call = |(to, input)| self.call(local, to, move |component| work(component, input));
+        join_all(inputs.into_iter().map(call)).await
     }
 
     /// Runs `work` on the shard of core `to` and returns its result.

@@ -1,4 +1,4 @@
-//! The ways between cores: each core hands what has gathered for another over with one message and one wake.
+//! The channels between cores. All messages queued for a core are transferred with one send and at most one wake-up.
 
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use store::runtime::spawn;
 
 use crate::runtime::Core;
 
-/// Lists of mail that lie between two cores at most.
+/// The maximum number of message batches in flight from one core to another.
 const LISTS_MAX: usize = 64;
 
 type Mail = Vec<engine::node::CoreMessage>;
@@ -22,7 +22,7 @@ pub(super) struct Mailboxes {
 }
 
 impl Mailboxes {
-    /// Joins `cores` cores: one of these for each.
+    /// Connects every pair of cores, and returns the channel ends of each core.
     pub(super) fn join(cores: u16) -> Vec<Mailboxes> {
         let mut all: Vec<Mailboxes> =
             (0..cores).map(|_| Mailboxes { senders: Vec::new(), receivers: Vec::new() }).collect();
@@ -50,7 +50,6 @@ impl Mailboxes {
 async fn send_to(core: Rc<Core>, to: CoreId, mut sender: Sender<Mail>) {
     loop {
         let list = core.context.mailbox.outgoing(to).await;
-        core.counters.mails_sent.add(1);
         let has_room = poll_fn(|cx| sender.poll_ready(cx)).await.is_ok();
         if !has_room || sender.start_send(list).is_err() {
             return;

@@ -221,6 +221,7 @@ impl<R: Runtime> FetchPlanner<R> {
             bytes.extend_from_slice(slice);
             self.context.end_work(work).await;
         }
+        self.context.counters.record_bytes_copied.add(bytes.len() as u64);
         bytes
     }
 }

@@ -1,5 +1,6 @@
 //! Executes a fetch: peeks at its partitions, waits for data, reserves memory and reads in rounds.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use crate::node::connection::leases::{LeaseGuard, ResponseLeases};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::limits::WATCHED_PARTITIONS_MAX;
 use crate::node::purgatory::fetch::DelayedFetch;
-use crate::shard::FetchError;
+use crate::shard::{FetchError, PeekPosition};
 
 /// The upper limit on a request's `max_wait_ms`.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -94,9 +95,12 @@ impl<R: Runtime> FetchPlanner<R> {
         targets: &mut [FetchTarget],
     ) -> bool {
         let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_MAX);
-        let deadline = self.context.runtime.now().mono.after(wait);
+        let deadline = self.context.monotonic().after(wait);
         let enough = self.bytes_min(request);
-        self.peek(targets).await;
+        // The fast path has already peeked if all partitions are on this core.
+        if targets.iter().any(|t| t.bounds.is_none()) {
+            self.peek(targets, |_| true).await;
+        }
         let ready = |targets: &[FetchTarget]| {
             let nothing_to_wait_for = targets.iter().all(|t| t.is_skipped);
             nothing_to_wait_for
@@ -108,19 +112,18 @@ impl<R: Runtime> FetchPlanner<R> {
         }
         self.context.counters.fetch_parked.add(1);
         let delayed = self.delay(targets);
-        loop {
-            let changed = delayed.signal().wait();
-            // Peek again, because changes made before the wait was registered do not signal it.
-            self.peek(targets).await;
-            let now = self.context.runtime.now().mono;
-            if ready(targets) || self.context.is_stopping() || now >= deadline {
-                return true;
+        let all_watched = targets.len() <= WATCHED_PARTITIONS_MAX;
+        let pause_max = if all_watched { WAIT_MAX } else { POLL_INTERVAL };
+        while !ready(targets) && !self.context.is_stopping() {
+            let remaining = deadline.since(self.context.monotonic());
+            if remaining.is_zero() {
+                break;
             }
-            let all_watched = targets.len() <= WATCHED_PARTITIONS_MAX;
-            let limit =
-                if all_watched { deadline.since(now) } else { deadline.since(now).min(POLL_INTERVAL) };
-            self.context.wait_at_most(limit, changed).await;
+            // Asking every core after each change would take a quadratic number of messages to reach `min_bytes`.
+            let changed = delayed.changed_cores(remaining.min(pause_max)).await;
+            self.peek(targets, |core| !all_watched || changed.is_empty() || changed.contains(&core)).await;
         }
+        true
     }
 
     /// Reads the available records. Returns the response's leases and whether any read went to this core's disk.
@@ -226,6 +229,7 @@ impl<R: Runtime> FetchPlanner<R> {
     async fn copy_and_unpin(&self, pieces: &mut [RecordBytes<R>], log: &mut LeaseGuard) {
         for piece in pieces.iter_mut().filter(|piece| !matches!(piece, RecordBytes::Copied(_))) {
             let work = self.context.begin_work();
+            self.context.counters.record_bytes_copied.add(piece.bytes().len() as u64);
             *piece = RecordBytes::Copied(Rc::new(piece.bytes().to_vec()));
             self.context.end_work(work).await;
         }
@@ -250,15 +254,23 @@ impl<R: Runtime> FetchPlanner<R> {
         }
     }
 
-    /// Refreshes the offsets and available bytes of all partitions, on every core.
-    async fn peek(self: &Rc<Self>, targets: &mut [FetchTarget]) {
-        self.peek_local(targets);
-        for owner in self.other_cores(targets) {
-            let mut remote: Vec<&mut FetchTarget> =
-                targets.iter_mut().filter(|t| t.error.is_none() && t.core == owner).collect();
-            let requested = remote.iter().map(|t| t.position()).collect();
-            let peeked = self.peek_all(owner, requested).await;
-            remote.iter_mut().zip(peeked).for_each(|(target, peeked)| target.apply_peek(peeked));
+    /// Refreshes the offsets and available bytes of the partitions on the selected cores, concurrently.
+    async fn peek(self: &Rc<Self>, targets: &mut [FetchTarget], is_selected: impl Fn(CoreId) -> bool) {
+        if is_selected(self.context.id) {
+            self.peek_local(targets);
+        }
+        let mut remote: BTreeMap<CoreId, Vec<(usize, PeekPosition)>> = BTreeMap::new();
+        for (index, target) in targets.iter().enumerate() {
+            if target.core != self.context.id && target.error.is_none() && is_selected(target.core) {
+                remote.entry(target.core).or_default().push((index, target.position()));
+            }
+        }
+        let peek = |planner: Rc<Self>, positions: Vec<(usize, PeekPosition)>| async move {
+            let peek = |(index, position)| (index, planner.replicas.peek_for_consumer(position));
+            positions.into_iter().map(peek).collect::<Vec<_>>()
+        };
+        for (index, peeked) in self.context.call_each(self, remote, peek).await.into_iter().flatten() {
+            targets[index].apply_peek(peeked);
         }
     }
 
@@ -266,8 +278,8 @@ impl<R: Runtime> FetchPlanner<R> {
     fn delay(self: &Rc<Self>, targets: &[FetchTarget]) -> DelayedFetch<R> {
         let mut delayed = self.purgatory.delay_fetch();
         for owner in std::iter::once(self.context.id).chain(self.other_cores(targets)) {
-            delayed
-                .watch(owner, targets.iter().filter(|t| t.error.is_none() && t.core == owner).map(|t| t.key));
+            let owned = targets.iter().filter(|t| t.error.is_none() && t.core == owner);
+            delayed.watch(owner, owned.map(|t| (t.key, t.bounds)));
         }
         delayed
     }

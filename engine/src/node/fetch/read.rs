@@ -11,7 +11,7 @@ use crate::log::index::AbortedTxn;
 use crate::node::connection::leases::LeaseGuard;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::mailbox::message::CoreMessage;
-use crate::shard::{FetchError, LogBounds, MemoryRead, PeekPosition, PeekResult};
+use crate::shard::{FetchError, LogBounds, MemoryRead};
 
 /// A handle to record bytes in a buffer that another core owns.
 type LentSlice<R> = <<R as Runtime>::Loan as Loan<Chunk<R>>>::Lent;
@@ -42,19 +42,6 @@ pub(crate) struct CoreReadResults<R: Runtime> {
 }
 
 impl<R: Runtime> FetchPlanner<R> {
-    /// Peeks at partitions of one core.
-    pub(super) async fn peek_all(
-        self: &Rc<Self>,
-        at: CoreId,
-        positions: Vec<PeekPosition>,
-    ) -> Vec<Result<PeekResult, FetchError>> {
-        self.context
-            .call(self, at, move |planner| async move {
-                positions.into_iter().map(|position| planner.replicas.peek_for_consumer(position)).collect()
-            })
-            .await
-    }
-
     /// Reads a partition of this core from memory into `pieces`. Returns `None` if the records must be read from disk.
     ///
     /// # Errors

@@ -13,6 +13,7 @@ use slab::Slab;
 use super::registry::ComponentRegistry;
 use crate::base::{CoreId, PartitionKey, Signal, Verification};
 use crate::node::limits::CROSS_CORE_BYTES_MAX;
+use crate::node::measure::counters::Counters;
 use crate::node::purgatory::produce::{AckErrors, Acks, AppendSink};
 use crate::shard::{AppendError, Appended};
 
@@ -67,6 +68,7 @@ pub enum CoreMessage {
 /// One core's outgoing cross-core messages and pending responses.
 pub struct Mailbox {
     id: CoreId,
+    counters: Rc<Counters>,
     peers: Vec<CoreChannel>,
     sinks: RefCell<Slab<(Rc<dyn AppendSink>, u32)>>,
     calls: RefCell<Slab<Rc<PendingCall>>>,
@@ -88,9 +90,10 @@ struct PendingCall {
 }
 
 impl Mailbox {
-    pub(crate) fn new(id: CoreId, cores: u16) -> Mailbox {
+    pub(crate) fn new(id: CoreId, cores: u16, counters: Rc<Counters>) -> Mailbox {
         Mailbox {
             id,
+            counters,
             peers: (0..cores).map(|_| CoreChannel::default()).collect(),
             sinks: RefCell::new(Slab::new()),
             calls: RefCell::new(Slab::new()),
@@ -132,6 +135,8 @@ impl Mailbox {
             let wait = peer.filled.wait();
             let list = std::mem::take(&mut *peer.queue.borrow_mut());
             if !list.is_empty() {
+                self.counters.mails_sent.add(1);
+                self.counters.core_messages.add(list.len() as u64);
                 return list;
             }
             wait.await;
@@ -220,7 +225,7 @@ mod tests {
 
     #[test]
     fn batches_use_the_budget_until_acknowledged() {
-        let (mailbox, other) = (Mailbox::new(CoreId(0), 2), CoreId(1));
+        let (mailbox, other) = (Mailbox::new(CoreId(0), 2, Rc::default()), CoreId(1));
         let batch = Bytes::from(vec![0; CROSS_CORE_BYTES_MAX]);
         let (acks, key) = (Acks::Leader, PartitionKey::default());
         mailbox.send(
@@ -239,7 +244,7 @@ mod tests {
 
     #[test]
     fn counted_tasks_use_the_budget_until_credited() {
-        let (mailbox, other) = (Mailbox::new(CoreId(0), 2), CoreId(1));
+        let (mailbox, other) = (Mailbox::new(CoreId(0), 2, Rc::default()), CoreId(1));
         (0..2).for_each(|_| mailbox.send_counted(other, CROSS_CORE_BYTES_MAX / 2, Box::new(|_| ())));
         let mut space = pin!(mailbox.until_space(other));
         let mut poll = || space.as_mut().poll(&mut Context::from_waker(Waker::noop()));

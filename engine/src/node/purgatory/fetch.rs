@@ -4,38 +4,52 @@
 //! those cores notify it of every change.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::state::Purgatory;
-use crate::base::{CoreId, PartitionKey, Signal};
+use super::delayed::FetchId;
+use super::state::{FetchWaker, Purgatory};
+use crate::base::{CoreId, PartitionKey};
 use crate::io::Runtime;
 use crate::node::limits::WATCHED_PARTITIONS_MAX;
 use crate::node::mailbox::message::{CoreMessage, core_task};
+use crate::shard::LogBounds;
 
 /// The registration of a waiting fetch. Dropping it unregisters the fetch from all cores.
 pub(crate) struct DelayedFetch<R: Runtime> {
     purgatory: Rc<Purgatory<R>>,
     sequence: u64,
-    signal: Rc<Signal>,
+    waker: Rc<FetchWaker>,
     /// The cores with which the fetch is registered.
     cores: SmallVec<[CoreId; 4]>,
 }
 
 impl<R: Runtime> DelayedFetch<R> {
-    /// The signal that is notified when a watched partition changes or is removed.
-    #[must_use]
-    pub(crate) fn signal(&self) -> &Signal {
-        &self.signal
+    /// Waits up to `limit` for a watched partition to change or be removed. Returns the cores that have reported a
+    /// change since the previous call.
+    pub(crate) async fn changed_cores(&self, limit: Duration) -> SmallVec<[CoreId; 4]> {
+        if self.waker.changed_cores.borrow().is_empty() {
+            self.purgatory.context.wait_at_most(limit, self.waker.signal.wait()).await;
+        }
+        self.waker.changed_cores.take()
     }
 
-    /// Watches up to [`WATCHED_PARTITIONS_MAX`] partitions on core `at`. Call this at most once per core, and check the partitions
-    /// again afterwards, because earlier changes are not reported.
-    pub(crate) fn watch(&mut self, at: CoreId, keys: impl Iterator<Item = PartitionKey>) {
-        let (id, keys) =
-            ((self.purgatory.context.id, self.sequence), keys.take(WATCHED_PARTITIONS_MAX).collect());
+    /// Watches up to [`WATCHED_PARTITIONS_MAX`] partitions on core `at`, each given with the bounds that the fetch last
+    /// saw. The core reports a change at once if they are outdated. Call this at most once per core.
+    pub(crate) fn watch(
+        &mut self,
+        at: CoreId,
+        seen: impl Iterator<Item = (PartitionKey, Option<LogBounds>)>,
+    ) {
+        let id = (self.purgatory.context.id, self.sequence);
+        let seen: Vec<_> = seen.take(WATCHED_PARTITIONS_MAX).collect();
         self.cores.push(at);
         self.purgatory.run_at(at, move |purgatory| {
+            if seen.iter().any(|(key, bounds)| purgatory.shard.bounds(*key).ok() != *bounds) {
+                purgatory.wake_fetch(id);
+            }
+            let keys = seen.iter().map(|(key, _)| *key).collect();
             purgatory.watchers.borrow_mut().delay_fetch(id, keys, |key| purgatory.high_watermark(key));
         });
     }
@@ -55,8 +69,8 @@ impl<R: Runtime> Purgatory<R> {
     /// Creates a delayed fetch that watches no partitions yet.
     #[must_use]
     pub(in crate::node) fn delay_fetch(self: &Rc<Self>) -> DelayedFetch<R> {
-        let (sequence, signal) = self.fetches.register();
-        DelayedFetch { purgatory: self.clone(), sequence, signal, cores: SmallVec::new() }
+        let (sequence, waker) = self.fetches.register();
+        DelayedFetch { purgatory: self.clone(), sequence, waker, cores: SmallVec::new() }
     }
 
     /// Runs `work` on core `at`: immediately if that is this core, otherwise by cross-core message. Messages are
@@ -73,8 +87,13 @@ impl<R: Runtime> Purgatory<R> {
     pub(super) fn wake_fetches(self: &Rc<Self>) {
         loop {
             let woken = self.watchers.borrow_mut().next_woken();
-            let Some((at, sequence)) = woken else { return };
-            self.run_at(at, move |purgatory| purgatory.fetches.wake(sequence));
+            let Some(id) = woken else { return };
+            self.wake_fetch(id);
         }
+    }
+
+    fn wake_fetch(self: &Rc<Self>, (at, sequence): FetchId) {
+        let changed = self.context.id;
+        self.run_at(at, move |purgatory| purgatory.fetches.wake(sequence, changed));
     }
 }

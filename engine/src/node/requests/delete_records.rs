@@ -60,11 +60,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         }
         topics.push(TopicResult { name: Cow::Borrowed(topic.name), partitions });
     }
-    for (core, (deletions, positions)) in per_core {
-        let delete = move |core: Rc<Core<R>>| async move {
-            core.replicas.delete_records_on_isr(&deletions, timeout).await
-        };
-        let outcomes = call.core.call(core, delete).await;
+    let delete = move |core: Rc<Core<R>>, (deletions, positions): CoreDeletions| async move {
+        (positions, core.replicas.delete_records_on_isr(&deletions, timeout).await)
+    };
+    for (positions, outcomes) in call.core.context.call_each(call.core, per_core, delete).await {
         for ((topic, partition), outcome) in positions.into_iter().zip(outcomes) {
             let result = &mut topics[topic].partitions[partition];
             match outcome {

@@ -2,6 +2,7 @@
 //! at or after a timestamp.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use wire::ErrorCode;
@@ -13,13 +14,21 @@ use wire::list_offsets::{
 use super::call::{ApiCall, RequestError, RequestPacer};
 use super::fetch_resolve::check_epoch;
 use super::partition_lookup;
-use crate::base::PartitionKey;
+use crate::base::{CoreId, PartitionKey};
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::errors;
 use crate::shard::{FetchError, TimedOffset};
+
+/// A lookup for the core that owns the partition.
+struct OffsetQuery {
+    /// The (topic, partition) position of the result in the response.
+    position: (usize, usize),
+    key: PartitionKey,
+    timestamp: i64,
+}
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
@@ -32,66 +41,83 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let listed = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p.partition_index)));
     let repeated = partition_lookup::duplicates(listed);
     let mut topics = Vec::with_capacity(request.topics.len());
+    let mut per_core: BTreeMap<CoreId, Vec<OffsetQuery>> = BTreeMap::new();
     let mut pacer = RequestPacer::begin(call.core);
     for topic in &request.topics {
         let denied = permit.topic(Operation::Describe, topic.name).err();
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for requested in &topic.partitions {
-            partitions.push(if repeated.contains(&(topic.name, requested.partition_index)) {
-                failed(requested.partition_index, ErrorCode::InvalidRequest)
-            } else if let Some(code) = denied {
-                failed(requested.partition_index, code)
+            let resolved = if repeated.contains(&(topic.name, requested.partition_index)) {
+                Err(ErrorCode::InvalidRequest)
             } else {
-                offset(call.core, &catalog, version, topic, requested, committed).await
-            });
+                denied.map_or_else(|| resolve(call.core, &catalog, version, topic, requested), Err)
+            };
+            if let Ok((owner, key)) = resolved {
+                let (position, timestamp) = ((topics.len(), partitions.len()), requested.timestamp);
+                per_core.entry(owner).or_default().push(OffsetQuery { position, key, timestamp });
+            }
+            partitions
+                .push(without_offset(requested.partition_index, resolved.err().unwrap_or(ErrorCode::None)));
             pacer.step().await;
         }
         topics.push(TopicResponse { name: Cow::Borrowed(topic.name), partitions });
+    }
+    let run = move |core, queries| run_queries(core, queries, committed);
+    for ((topic, partition), result) in
+        call.core.context.call_each(call.core, per_core, run).await.into_iter().flatten()
+    {
+        topics[topic].partitions[partition] = result;
     }
     call.respond(&Response { topics, ..Response::default() });
     Ok(())
 }
 
-fn failed(partition_index: i32, error_code: ErrorCode) -> PartitionResponse {
+fn without_offset(partition_index: i32, error_code: ErrorCode) -> PartitionResponse {
     PartitionResponse { partition_index, error_code, ..Default::default() }
 }
 
-async fn offset<R: Runtime>(
-    core: &Rc<Core<R>>,
+/// Validates a requested partition, and returns its core and key.
+fn resolve<R: Runtime>(
+    core: &Core<R>,
     catalog: &Catalog,
     version: i16,
     topic: &Topic<'_>,
     requested: &Partition,
-    committed: bool,
-) -> PartitionResponse {
-    let index = requested.partition_index;
-    let failed = |error_code| failed(index, error_code);
-    let entry = catalog.topic(topic.name);
-    let found = entry.and_then(|e| Some((e, e.topic.partitions.get(usize::try_from(index).ok()?)?)));
-    let Some((entry, state)) = found else { return failed(ErrorCode::UnknownTopicOrPartition) };
-    if state.leader != Some(core.node.id) {
-        return failed(ErrorCode::NotLeaderOrFollower);
-    }
+) -> Result<(CoreId, PartitionKey), ErrorCode> {
+    let (key, state) =
+        partition_lookup::find_as_leader(core, catalog, topic.name, requested.partition_index)?;
     if let Some(code) = check_epoch(requested.current_leader_epoch, state.leader_epoch.0) {
-        return failed(code);
+        return Err(code);
     }
     if !is_supported_timestamp(requested.timestamp, version) {
-        return failed(ErrorCode::UnsupportedVersion);
+        return Err(ErrorCode::UnsupportedVersion);
     }
-    let key = PartitionKey { topic: entry.topic.id, index };
-    let time = requested.timestamp;
-    let lookup = move |core: Rc<Core<R>>| async move { look_up(&core, key, time, committed).await };
-    match core.call(core.node.core_of(state), lookup).await {
-        Ok(Some(found)) => PartitionResponse {
-            partition_index: index,
-            timestamp: found.timestamp,
-            offset: found.offset.0,
-            leader_epoch: found.leader_epoch.0,
-            ..Default::default()
-        },
-        Ok(None) => failed(ErrorCode::None),
-        Err(error) => failed(errors::from_fetch_error(&error)),
+    Ok((core.node.core_of(state), key))
+}
+
+/// Runs the lookups of one core, and returns each result with its position in the response.
+async fn run_queries<R: Runtime>(
+    core: Rc<Core<R>>,
+    queries: Vec<OffsetQuery>,
+    committed: bool,
+) -> Vec<((usize, usize), PartitionResponse)> {
+    let (mut results, mut pacer) = (Vec::with_capacity(queries.len()), RequestPacer::begin(&core));
+    for OffsetQuery { position, key, timestamp } in queries {
+        let result = match look_up(&core, key, timestamp, committed).await {
+            Ok(Some(found)) => PartitionResponse {
+                partition_index: key.index,
+                timestamp: found.timestamp,
+                offset: found.offset.0,
+                leader_epoch: found.leader_epoch.0,
+                ..Default::default()
+            },
+            Ok(None) => without_offset(key.index, ErrorCode::None),
+            Err(error) => without_offset(key.index, errors::from_fetch_error(&error)),
+        };
+        results.push((position, result));
+        pacer.step().await;
     }
+    results
 }
 
 /// Returns whether `timestamp` is a real timestamp or a special value that this version supports.

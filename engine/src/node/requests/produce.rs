@@ -258,7 +258,10 @@ impl<R: Runtime> ProduceContext<'_, R> {
         self.core.counters.produce_bytes.add(batch.len() as u64);
         if owner != self.core.id {
             let batch = match batch {
-                Cow::Borrowed(batch) => Bytes::copy_from_slice(batch),
+                Cow::Borrowed(batch) => {
+                    self.core.counters.record_bytes_copied.add(batch.len() as u64);
+                    Bytes::copy_from_slice(batch)
+                }
                 Cow::Owned(batch) => Bytes::from(batch),
             };
             return BatchOutcome::Remote { core: owner, key, batch, verification, append_time };
