@@ -2,10 +2,11 @@
 
 use super::placement::CorePlacement;
 use super::{ControllerContext, ControllerError, ControllerErrorKind, PARTITIONS_PER_CORE_MAX};
-use crate::base::{CoreId, PartitionKey};
+use crate::base::{CoreId, LeaderEpoch, PartitionKey};
 use crate::metadata::{MetadataRecord, PartitionState};
 
 /// The record that assigns a partition to `core` on this broker, or `None` if that core already owns it.
+/// `bump_leader_epoch` fences requests that the old core has sent in its role as the leader.
 ///
 /// # Errors
 /// The partition or core does not exist, the core is full, or the partition has replicas on other brokers.
@@ -13,6 +14,7 @@ pub fn move_to_core(
     cx: ControllerContext<'_>,
     key: PartitionKey,
     core: CoreId,
+    bump_leader_epoch: bool,
 ) -> Result<Option<MetadataRecord>, ControllerError> {
     let Some(old) = cx.image.partition(key) else {
         return Err(ControllerError::new(
@@ -35,6 +37,7 @@ pub fn move_to_core(
         return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
     }
     let partition_epoch = old.partition_epoch.saturating_add(1);
-    let state = PartitionState { core, partition_epoch, ..old.clone() };
+    let leader_epoch = LeaderEpoch(old.leader_epoch.0.saturating_add(bump_leader_epoch.into()));
+    let state = PartitionState { core, leader_epoch, partition_epoch, ..old.clone() };
     Ok(Some(MetadataRecord::PartitionChanged { key, state }))
 }

@@ -53,11 +53,7 @@ impl<R: Runtime> Core<R> {
                     | RpcMessage::DescribeQuorumResponse { .. }
                     | RpcMessage::QueryLogs { .. }
                     | RpcMessage::LogEnds { .. }
-                    | RpcMessage::LogReports { .. }
-                    | RpcMessage::VerifyTxn { .. }
-                    | RpcMessage::VerifyTxnResponse { .. }
-                    | RpcMessage::WriteMarkers { .. }
-                    | RpcMessage::WriteMarkersResponse { .. },
+                    | RpcMessage::LogReports { .. },
                 ) if self.control.is_none() => {
                     tracing::warn!(
                         broker = from.0,
@@ -102,13 +98,19 @@ impl<R: Runtime> Core<R> {
                     self.runtime.spawn(self.controller().clone().respond_with_logs(from, request_id, keys));
                 }
                 Ok(RpcMessage::VerifyTxn { request_id, request }) => {
-                    self.runtime.spawn(
-                        self.transactions.clone().handle_confirm_partitions(from, request_id, request),
-                    );
+                    self.runtime.spawn(self.transactions.clone().handle_confirm_partitions(
+                        (from, core),
+                        request_id,
+                        request,
+                    ));
                 }
                 Ok(RpcMessage::WriteMarkers { request_id, marker, keys }) => {
-                    self.runtime
-                        .spawn(self.markers.clone().handle_write_markers(from, request_id, marker, keys));
+                    self.runtime.spawn(self.markers.clone().handle_write_markers(
+                        (from, core),
+                        request_id,
+                        marker,
+                        keys,
+                    ));
                 }
                 Ok(
                     response @ (RpcMessage::VerifyTxnResponse { request_id, .. }

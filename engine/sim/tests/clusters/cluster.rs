@@ -47,6 +47,8 @@ pub(crate) struct Cluster {
     founders: usize,
     /// Settings that all have.
     settings: Vec<(&'static str, &'static str)>,
+    /// The core count of each machine.
+    cores: Vec<u16>,
 }
 
 impl Cluster {
@@ -65,10 +67,23 @@ impl Cluster {
         (founders, machines): (usize, usize),
         settings: &[(&'static str, &'static str)],
     ) -> Cluster {
+        Cluster::with_cores(seed, founders, vec![2; machines], settings)
+    }
+
+    /// Like [`Cluster::found_with`], with the given core count on each machine.
+    pub(crate) fn with_cores(
+        seed: u64,
+        founders: usize,
+        cores: Vec<u16>,
+        settings: &[(&'static str, &'static str)],
+    ) -> Cluster {
+        let machines = cores.len();
         let universe = Universe::new(seed, machines);
+        // Every core is checked after every step, which takes quadratic time.
+        (0..machines).filter(|&m| cores[m] > 4).for_each(|m| universe.machine(m).check_nothing());
         let (nodes, directories) = ((0..machines).map(|_| None).collect(), vec![None; machines]);
         let settings = settings.to_vec();
-        let mut cluster = Cluster { universe, nodes, directories, founders, settings };
+        let mut cluster = Cluster { universe, nodes, directories, founders, settings, cores };
         (0..founders).for_each(|machine| cluster.give_directory(machine));
         cluster.start_all();
         cluster
@@ -110,7 +125,7 @@ impl Cluster {
             settings.push(("broker.rack", &rack));
             settings.extend(&self.settings);
         }
-        let mut setup = setup(2, &settings);
+        let mut setup = setup(self.cores[machine], &settings);
         setup.directory = self.directories[machine].expect("it has one");
         // Most are killed here, and a first start has nothing to lose.
         setup.unclean = true;

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use engine::base::{CoreId, PartitionKey};
 use engine::txn::ProducerIdAndEpoch;
+use sim::node::setup;
+use sim::{SimNode, World};
 use wire::{ApiKey, ErrorCode, Message, Reader, alter_partition_reassignments as reassign};
-use wire::{elect_leaders, find_coordinator, init_producer_id};
+use wire::{create_topics, elect_leaders, find_coordinator, init_producer_id};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
+use crate::shard_requests::{SINGLE, ShardClient};
 use crate::txn_client::{
     TRANSACTIONAL_ID, contents, create, marker_errors, markers, replica, send, transactional,
 };
@@ -63,7 +67,7 @@ fn a_truncated_marker_is_not_reported_as_written() {
 }
 
 #[test]
-fn a_marker_is_not_appended_after_a_long_stall() {
+fn a_stalled_core_does_not_delay_the_markers_of_other_cores() {
     let cluster = Cluster::start(1);
     let cores = |machine: usize| &cluster.nodes[machine].as_ref().expect("the broker is running").cores;
     let controller =
@@ -73,8 +77,7 @@ fn a_marker_is_not_appended_after_a_long_stall() {
     for name in names {
         create(&cluster, name, &[leader, follower], &[("min.insync.replicas", "2")]);
     }
-    // The marker on core 1 waits until the marker on core 0 is committed.
-    let [stalled, late] = [0_usize, 1].map(|core| {
+    let [first, second] = [0_usize, 1].map(|core| {
         let shard = &cores(leader)[core].shard;
         let hosted = names
             .into_iter()
@@ -85,16 +88,79 @@ fn a_marker_is_not_appended_after_a_long_stall() {
     cluster.universe.net().block(leader, follower, true);
     cluster.universe.net().block(follower, leader, true);
     let mut connection = cluster.connect(leader);
-    connection.send(1, &markers(ProducerIdAndEpoch { id: 7, epoch: 0 }, false, &[stalled, late]));
-    cluster.universe.pass(SETTLED);
+    connection.send(1, &markers(ProducerIdAndEpoch { id: 7, epoch: 0 }, false, &[first, second]));
+    cluster.universe.pass(Duration::from_millis(500));
+    for name in [first, second] {
+        let offsets = cluster.ends_on(leader, name).expect("a replica");
+        assert_eq!((offsets.log_end.0, offsets.high_watermark.0), (1, 0), "{name}");
+    }
     cluster.universe.net().heal();
-    cluster.universe.pass(WHOLE);
-
-    assert_eq!(contents(&cluster, leader, late).abort_markers, 0);
     let body = cluster.universe.run_until(leader, async move {
         connection.receive(ApiKey::WriteTxnMarkers, 1, connection.correlation()).await.expect("a response")
     });
-    assert_eq!(marker_errors(&body), [ErrorCode::None, ErrorCode::KafkaStorageError]);
+    assert_eq!(marker_errors(&body), [ErrorCode::None; 2]);
+}
+
+#[test]
+fn a_marker_is_not_appended_after_a_long_stall() {
+    let world = World::new(1);
+    let node =
+        world.run(|world| async move { SimNode::start(&world, setup(2, &[])).await.expect("it starts") });
+    // The only partition is on core 0.
+    let mut connection = node.connect(1);
+    let mut connection = world.run_until(async move {
+        let topic = create_topics::Topic {
+            name: "late",
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request =
+            create_topics::Request { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+        connection.call(7, &request).await.expect("a response");
+        connection
+    });
+    connection.send(1, &markers(ProducerIdAndEpoch { id: 7, epoch: 0 }, false, &["late"]));
+    let is_forwarded = (0..1000).any(|_| {
+        world.run_steps(1);
+        node.cores[1].context.mailbox.queued() > 0
+    });
+    assert!(is_forwarded);
+    world.skip(SETTLED);
+    let body = world.run_until(async move {
+        connection.receive(ApiKey::WriteTxnMarkers, 1, connection.correlation()).await.expect("a response")
+    });
+    assert_eq!(marker_errors(&body), [ErrorCode::KafkaStorageError]);
+    let topic = node.cores[0].catalog().image().topic("late").expect("it exists").id;
+    let offsets = node.cores[0].shard.replica_log().replica_offsets(PartitionKey { topic, index: 0 });
+    assert_eq!(offsets.expect("a replica").log_end.0, 0);
+}
+
+#[test]
+fn transactions_commit_between_brokers_with_different_core_counts() {
+    for cores in [[4, 1, 3], [1, 3, 4], [3, 4, 1]] {
+        let client = ShardClient::start(cores, &[]);
+        client.transact(&client.one_per_shard(SINGLE));
+    }
+}
+
+#[test]
+fn a_coordinator_that_moves_to_another_core_fences_its_earlier_markers() {
+    let unreplicated =
+        [("transaction.state.log.replication.factor", "1"), ("transaction.state.log.min.isr", "1")];
+    let client = ShardClient::start([4; BROKERS], &unreplicated);
+    let cluster = &client.cluster;
+    let key = replica(cluster, client.txn_coordinator, "__transaction_state").1;
+    let cores = &client.node(client.txn_coordinator).cores;
+    let from = cores[0].catalog().image().partition(key).expect("it exists").core;
+    cores[usize::from(from.0)].mover.move_partition(key, CoreId((from.0 + 1) % 4));
+    cluster.universe.pass(SETTLED);
+    client.transact(&[0]);
+
+    // The old core's marker took another connection, so it can arrive this late.
+    let late = markers(client.producer.get(), true, &[SINGLE]);
+    let body = cluster.ask(client.leader, async move |connection| connection.call(1, &late).await);
+    assert_eq!(marker_errors(&body.expect("a response")), [ErrorCode::TransactionCoordinatorFenced]);
 }
 
 #[test]

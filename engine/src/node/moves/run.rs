@@ -21,7 +21,7 @@ use crate::base::{CoreId, PartitionKey};
 use crate::controller::{ControllerContext, move_to_core};
 use crate::io::Runtime;
 use crate::metadata::MetadataRecord;
-use crate::node::catalog::{Catalog, hosted};
+use crate::node::catalog::{Catalog, TRANSACTIONS_TOPIC, hosted};
 use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::shard::{PartitionHandover, QuiescedPartition};
 
@@ -206,5 +206,8 @@ fn decide(
     to: CoreId,
 ) -> Result<Option<MetadataRecord>, String> {
     let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
-    move_to_core(context, key, to).map_err(|refused| refused.message)
+    // Each core sends transaction markers over its own connections. Without a new coordinator epoch, a delayed marker
+    // from the old core could end the producer's next transaction.
+    let sends_markers = catalog.topic(TRANSACTIONS_TOPIC).is_some_and(|entry| entry.topic.id == key.topic);
+    move_to_core(context, key, to, sends_markers).map_err(|refused| refused.message)
 }

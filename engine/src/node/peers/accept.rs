@@ -58,9 +58,9 @@ impl<R: Runtime> PeerRpc<R> {
             setup.clone(),
             handler,
         ))];
+        // Start at a random request id, so that a late response to the previous incarnation matches no new request.
+        self.requests.start_ids_after(setup.incarnation.as_u64_pair().1 >> 1);
         if self.context.id == CoreId(0) {
-            // Start at a random request id, so that a late response to the previous incarnation matches no new request.
-            self.requests.start_ids_after(setup.incarnation.as_u64_pair().1 >> 1);
             tasks.push(self.context.runtime.start(self.clone().connect_to_all_brokers(setup.clone())));
             if !setup.bootstrap.is_empty() {
                 tasks.push(

@@ -1,16 +1,25 @@
-//! Sends requests to core 0 of other brokers and waits for their responses.
+//! Sends requests to other brokers and waits for their responses.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::pending::PendingRequest;
-use super::queues::PeerRpc;
+use super::queues::{PeerCore, PeerRpc};
 use super::rpc_message::RpcMessage;
 use crate::base::{CoreId, NodeId};
 use crate::io::Runtime;
+use crate::peer::ProtocolVersions;
 
 /// How often a pending RPC checks whether its connection was replaced.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a core's first request to a broker waits for the connection. After a disconnect, requests fail at once.
+const FIRST_CONNECTION_WAIT: Duration = Duration::from_millis(500);
+
+/// The delay between checks for a connection that is being opened.
+const CONNECT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl<R: Runtime> PeerRpc<R> {
     /// Allocates the id of a request that the caller sends later.
@@ -18,7 +27,7 @@ impl<R: Runtime> PeerRpc<R> {
         self.requests.begin()
     }
 
-    /// Sends the request that `build` creates from its id. Returns `None` if it cannot be sent.
+    /// Sends the request that `build` creates from its id to core 0 of a broker. Returns `None` if it cannot be sent.
     pub(in crate::node) fn send_request(
         &self,
         to: NodeId,
@@ -28,27 +37,65 @@ impl<R: Runtime> PeerRpc<R> {
         self.send(to, build(request.id()).encode()).ok().map(|()| request)
     }
 
-    /// Sends a request from core 0 and waits for the response. Returns `None` after a timeout or if the connection is
+    /// Sends a transaction request and waits for the response. Returns `None` after a timeout or if the connection is
     /// lost; the other broker may still have handled the request.
+    ///
+    /// A core sends all its requests for a broker over one connection, so a retry cannot overtake the original. It
+    /// shares that connection with replication, which keeps the number of connections linear in the core count.
     pub(in crate::node) async fn request(
         self: &Rc<Self>,
         to: NodeId,
         timeout: Duration,
         build: impl FnOnce(u64) -> RpcMessage + Send + 'static,
     ) -> Option<RpcMessage> {
-        let exchange = move |peers: Rc<Self>| async move {
-            let connection = peers.connection((to, CoreId(0)));
-            let request = peers.send_request(to, build)?;
-            let deadline = peers.context.monotonic().after(timeout);
-            while peers.context.monotonic() < deadline
-                && peers.connection((to, CoreId(0))) == connection
-                && !request.has_response()
-            {
-                peers.context.wait_at_most(POLL_INTERVAL, request.received().wait()).await;
-            }
-            request.into_response()
-        };
-        self.context.call(self, CoreId(0), exchange).await
+        let cores = self.context.catalog().image().session(to)?.cores;
+        let peer = (to, CoreId(self.context.id.0 % cores));
+        if self.connected_protocol(peer).await? >= ProtocolVersions::PER_CORE_TRANSACTIONS {
+            return self.exchange(peer, timeout, build).await;
+        }
+        let relay =
+            move |peers: Rc<Self>| async move { peers.exchange((to, CoreId(0)), timeout, build).await };
+        self.context.call(self, CoreId(0), relay).await
+    }
+
+    /// Connects to a remote core if necessary, and returns the protocol version of the open connection.
+    async fn connected_protocol(&self, peer: PeerCore) -> Option<u8> {
+        self.connect_to_peer(peer);
+        let deadline = self.context.monotonic().after(FIRST_CONNECTION_WAIT);
+        while self.protocol_to(peer) == 0 && self.context.monotonic() < deadline {
+            self.context.runtime.sleep(CONNECT_POLL_INTERVAL).await;
+        }
+        (self.connection(peer) > 0).then(|| self.protocol_to(peer))
+    }
+
+    async fn exchange(
+        &self,
+        peer: PeerCore,
+        timeout: Duration,
+        build: impl FnOnce(u64) -> RpcMessage,
+    ) -> Option<RpcMessage> {
+        let (connection, request) = (self.connection(peer), self.begin_request());
+        let message = build(request.id()).encode();
+        // The first send on a reopened connection only reports the earlier disconnect.
+        self.send_to(peer, message.clone()).or_else(|_| self.send_to(peer, message)).ok()?;
+        let deadline = self.context.monotonic().after(timeout);
+        while self.context.monotonic() < deadline
+            && self.connection(peer) == connection
+            && !request.has_response()
+        {
+            self.context.wait_at_most(POLL_INTERVAL, request.received().wait()).await;
+        }
+        request.into_response()
+    }
+
+    /// Sends a response to the requesting core, connecting to it if necessary. The response is dropped after `timeout`,
+    /// when the requester no longer waits for it.
+    pub(in crate::node) async fn respond(&self, peer: PeerCore, timeout: Duration, response: Bytes) {
+        let deadline = self.context.monotonic().after(timeout);
+        while self.send_to(peer, response.clone()).is_err() && self.context.monotonic() < deadline {
+            self.connect_to_peer(peer);
+            self.context.runtime.sleep(CONNECT_POLL_INTERVAL).await;
+        }
     }
 
     /// Passes a response to its request, if that is still in flight.

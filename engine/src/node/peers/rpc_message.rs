@@ -27,6 +27,8 @@
 //! | 32 | `DiskFull` | none; from protocol version 4 |
 //! | 35, 36 | `VerifyLog`, `LogVerified` | see [`VerifyLogRequest`]; between any cores, from protocol version 4 |
 //!
+//! Messages 17 to 20 go between any cores from protocol version 5.
+//!
 //! Proposal results: 1 committed, 2 stale, 3 not the leader, 4 in doubt, 5 refused.
 
 use wire::ErrorCode;

@@ -62,9 +62,7 @@ impl<R: Runtime> PeerRpc<R> {
                 let changed = outgoing.changed.wait();
                 let next = outgoing.window.borrow_mut().next_part();
                 if let Some((place, part)) = next {
-                    let (head, mut pieces) = (encode_part_header(place), part.pieces());
-                    pieces.insert(0, &head);
-                    link.send(&pieces).await?;
+                    link.send_shared(&encode_part_header(place), part).await?;
                 } else if probe.take() {
                     link.send(&[&PeerFrame::Probe.encode()]).await?;
                 } else {

@@ -84,18 +84,14 @@ impl<R: Runtime> Transactions<R> {
         }
         let mut admissions = Admissions::default();
         let mut by_producer: BTreeMap<(i64, i16), Vec<TransactionalWrite>> = BTreeMap::new();
-        for (at, writes) in by_core {
-            for write in self
-                .context
-                .call(self, at, |transactions| async move { transactions.begin_txn_verifications(writes) })
-                .await
-            {
-                if write.verification.is_none() {
-                    admissions.insert(&write, Ok(None));
-                } else {
-                    let producer = (write.header.producer_id(), write.header.producer_epoch());
-                    by_producer.entry(producer).or_default().push(write);
-                }
+        let begin =
+            |transactions: Rc<Self>, writes| async move { transactions.begin_txn_verifications(writes) };
+        for write in self.context.call_each(self, by_core, begin).await.into_iter().flatten() {
+            if write.verification.is_none() {
+                admissions.insert(&write, Ok(None));
+            } else {
+                let producer = (write.header.producer_id(), write.header.producer_epoch());
+                by_producer.entry(producer).or_default().push(write);
             }
         }
         let adds = version >= VERSION_WITH_IMPLICIT_ADD;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use wire::ErrorCode;
 
 use super::rpc::RPC_TIMEOUT;
@@ -17,7 +17,7 @@ use crate::node::coordinators::host::CoordinatorHost;
 use crate::node::coordinators::state::TaskSpawner;
 use crate::node::errors;
 use crate::node::groups::run::Groups;
-use crate::node::peers::queues::PeerRpc;
+use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::peers::rpc_message::{MarkerResults, RpcMessage};
 use crate::shard::{AppendError, Marker, Shard};
 use crate::txn::{TxnCoordinator, TxnMarkers};
@@ -147,26 +147,24 @@ impl<R: Runtime> MarkerWriter<R> {
         marker: Marker,
         keys: Vec<PartitionKey>,
     ) -> MarkerResults {
-        let (mut by_core, mut results): (BTreeMap<CoreId, Vec<PartitionKey>>, _) = Default::default();
+        let (mut by_core, mut results): (BTreeMap<CoreId, Vec<PartitionKey>>, MarkerResults) =
+            Default::default();
         {
             let catalog = self.context.catalog();
             for key in keys {
                 match catalog.image().partition(key) {
-                    None => push_result(&mut results, key, ErrorCode::UnknownTopicOrPartition),
+                    None => results.push((key, ErrorCode::UnknownTopicOrPartition)),
                     Some(state) if !self.context.node.leads(state) => {
-                        push_result(&mut results, key, ErrorCode::NotLeaderOrFollower);
+                        results.push((key, ErrorCode::NotLeaderOrFollower));
                     }
                     Some(state) => by_core.entry(self.context.node.core_of(state)).or_default().push(key),
                 }
             }
         }
-        // All cores share one deadline, because each waits for the commits of the previous one.
         let deadline = self.context.monotonic().after(APPEND_DELAY_MAX);
-        for (at, keys) in by_core {
-            let work =
-                move |writer: Rc<Self>| async move { writer.append_markers(marker, keys, deadline).await };
-            results.extend(self.context.call(self, at, work).await);
-        }
+        let append =
+            move |writer: Rc<Self>, keys| async move { writer.append_markers(marker, keys, deadline).await };
+        results.extend(self.context.call_each(self, by_core, append).await.into_iter().flatten());
         results
     }
 
@@ -179,22 +177,33 @@ impl<R: Runtime> MarkerWriter<R> {
         deadline: Instant,
     ) -> MarkerResults {
         let offsets = self.context.catalog().topic(OFFSETS_TOPIC).map(|entry| entry.topic.id);
-        let (mut results, mut appended) = (MarkerResults::new(), Vec::new());
-        let is_expired = || self.context.monotonic() >= deadline;
-        for key in keys {
-            if Some(key.topic) == offsets {
-                // The group coordinator must see the marker to apply or discard the transaction's offset commits.
-                // It appends in order, so a resent marker cannot overtake one that is already queued.
-                let code = if is_expired() {
-                    errors::from_append_error(&AppendError::Backpressure)
-                } else {
-                    self.groups.write_offsets_marker(key.index, marker).await
-                };
-                push_result(&mut results, key, code);
-                continue;
+        let (offset_keys, data_keys): (Vec<_>, Vec<_>) =
+            keys.into_iter().partition(|key| Some(key.topic) == offsets);
+        // The group coordinator must see the marker to apply or discard the transaction's offset commits. It appends
+        // in order, so a resent marker cannot overtake one that is already queued.
+        let to_groups = join_all(offset_keys.into_iter().map(|key| async move {
+            if self.context.monotonic() >= deadline {
+                return (key, errors::from_append_error(&AppendError::Backpressure));
             }
+            (key, self.groups.write_offsets_marker(key.index, marker).await)
+        }));
+        let (mut results, data_results) =
+            join(to_groups, self.append_data_markers(marker, data_keys, deadline)).await;
+        results.extend(data_results);
+        results
+    }
+
+    /// Appends all markers before it waits for any, so that they share a journal commit.
+    async fn append_data_markers(
+        &self,
+        marker: Marker,
+        keys: Vec<PartitionKey>,
+        deadline: Instant,
+    ) -> MarkerResults {
+        let (mut results, mut appended) = (MarkerResults::new(), Vec::new());
+        for key in keys {
             let result = loop {
-                if is_expired() {
+                if self.context.monotonic() >= deadline {
                     break Err(AppendError::Backpressure);
                 }
                 match self.shard.appender().end_transaction(self.context.now(), key, marker) {
@@ -204,14 +213,14 @@ impl<R: Runtime> MarkerWriter<R> {
             };
             match result {
                 Ok(at) => appended.push((key, at)),
-                Err(error) => push_result(&mut results, key, errors::from_append_error(&error)),
+                Err(error) => results.push((key, errors::from_append_error(&error))),
             }
         }
         for (key, at) in appended {
             let is_committed = self.shard.until_durable(at.ticket).await.is_ok()
                 && self.shard.replica_log().until_committed(key, at.leader_epoch, at.end).await;
             let code = if is_committed { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower };
-            push_result(&mut results, key, code);
+            results.push((key, code));
         }
         results
     }
@@ -232,16 +241,14 @@ impl<R: Runtime> MarkerWriter<R> {
 
     pub(in crate::node) async fn handle_write_markers(
         self: Rc<Self>,
-        from: NodeId,
+        from: PeerCore,
         request_id: u64,
         marker: Marker,
         keys: Vec<PartitionKey>,
     ) {
         let results = self.write_local_markers(marker, keys).await;
-        let _ = self.peers.send(from, RpcMessage::WriteMarkersResponse { request_id, results }.encode());
+        self.peers
+            .respond(from, RPC_TIMEOUT, RpcMessage::WriteMarkersResponse { request_id, results }.encode())
+            .await;
     }
-}
-
-fn push_result(results: &mut MarkerResults, key: PartitionKey, code: ErrorCode) {
-    results.push((key, code));
 }

@@ -8,6 +8,7 @@ use wire::ErrorCode;
 use super::run::Transactions;
 use crate::base::NodeId;
 use crate::io::Runtime;
+use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::{RpcMessage, VerifyTxnRequest, VerifyTxnResponse};
 
 /// A broker that has not responded after this long is down or does not support the request.
@@ -30,12 +31,13 @@ impl<R: Runtime> Transactions<R> {
 
     pub(in crate::node) async fn handle_confirm_partitions(
         self: Rc<Self>,
-        from: NodeId,
+        from: PeerCore,
         request_id: u64,
         request: VerifyTxnRequest,
     ) {
         let response = self.confirm_partitions_locally(request).await;
-        // If the response cannot be sent, the RPC fails with a retriable error on the requesting broker.
-        let _ = self.peers.send(from, RpcMessage::VerifyTxnResponse { request_id, response }.encode());
+        self.peers
+            .respond(from, RPC_TIMEOUT, RpcMessage::VerifyTxnResponse { request_id, response }.encode())
+            .await;
     }
 }

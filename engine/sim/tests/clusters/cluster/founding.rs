@@ -14,7 +14,14 @@ fn a_founder_that_died_when_others_counted_on_it_votes_once_it_is_back() {
     for step in 0..40 {
         let universe = Universe::new(step, BROKERS);
         let (nodes, directories) = ((0..BROKERS).map(|_| None).collect(), vec![None; BROKERS]);
-        let mut cluster = Cluster { universe, nodes, directories, founders: BROKERS, settings: Vec::new() };
+        let mut cluster = Cluster {
+            universe,
+            nodes,
+            directories,
+            founders: BROKERS,
+            settings: Vec::new(),
+            cores: vec![2; BROKERS],
+        };
         (0..BROKERS).for_each(|machine| cluster.give_directory(machine));
         let others = [0, 1].map(|machine| cluster.starts_as(machine, id(machine)));
         let dies = cluster.starts_as(2, id(2));
@@ -41,7 +48,14 @@ fn a_founder_that_died_when_others_counted_on_it_votes_once_it_is_back() {
 fn a_failed_write_of_the_bootstrap_marker_is_retried() {
     let universe = Universe::new(1, BROKERS);
     let (nodes, directories) = ((0..BROKERS).map(|_| None).collect(), vec![None; BROKERS]);
-    let mut cluster = Cluster { universe, nodes, directories, founders: BROKERS, settings: Vec::new() };
+    let mut cluster = Cluster {
+        universe,
+        nodes,
+        directories,
+        founders: BROKERS,
+        settings: Vec::new(),
+        cores: vec![2; BROKERS],
+    };
     (0..BROKERS).for_each(|machine| cluster.give_directory(machine));
     let world = cluster.universe.machine(1).clone();
     let has_marker = || !world.files(|file| file == "meta/offered").is_empty();

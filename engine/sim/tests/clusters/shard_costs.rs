@@ -1,0 +1,126 @@
+//! The work per request must grow no faster than the number of shards that the request touches.
+//!
+//! Run with `--nocapture` to print the figures of `docs/internals/architecture.md`.
+
+use std::array::from_fn;
+use std::time::Duration;
+
+use crate::cluster::BROKERS;
+use crate::shard_requests::{PAUSE, REPLICATED, SINGLE, ShardClient, batch};
+
+/// Cross-core messages, wake-ups, flushes and record bytes copied to the heap, summed over all brokers.
+type Cost = [u64; 4];
+
+/// Periodic work adds to some repetitions of a request, so each count is the lowest of this many.
+const REPETITIONS: usize = 7;
+
+fn total_cost(client: &ShardClient) -> Cost {
+    let [mut messages, mut wakeups, mut flushes, mut copied] = [0; 4];
+    for machine in 0..BROKERS {
+        let disk = client.cluster.universe.machine(machine).counters();
+        flushes += disk.flushes + disk.syncs_of_all;
+        for core in &client.node(machine).cores {
+            messages += core.counters.core_messages.get();
+            wakeups += core.counters.mails_sent.get();
+            copied += core.counters.record_bytes_copied.get() + core.replicas.replicated_bytes().copied;
+        }
+    }
+    [messages, wakeups, flushes, copied]
+}
+
+fn measure<const N: usize>(
+    client: &ShardClient,
+    count: impl Fn(&ShardClient) -> [u64; N],
+    request: impl Fn(),
+) -> [u64; N] {
+    (0..REPETITIONS).fold([u64::MAX; N], |lowest, _| {
+        let before = count(client);
+        request();
+        client.cluster.universe.pass(PAUSE);
+        let after = count(client);
+        from_fn(|at| lowest[at].min(after[at] - before[at]))
+    })
+}
+
+fn assert_costs(shards: u16) {
+    let client = ShardClient::start([shards; BROKERS], &[]);
+    let (all, replicated) = (client.one_per_shard(SINGLE), client.one_per_shard(REPLICATED));
+    let (n, bytes) = (u64::from(shards), batch(None).len() as u64);
+    let pass = |time| client.cluster.universe.pass(time);
+    let long_poll = |written: &[i32]| {
+        client.fetch(&all, 0, written.len(), || {
+            pass(PAUSE);
+            written.iter().for_each(|&index| client.produce(SINGLE, &[index], None));
+        });
+    };
+    let budgets: [(&str, Cost, &dyn Fn()); 13] = [
+        ("Produce, one shard", [3, 3, 1, bytes], &|| client.produce(SINGLE, &all[..1], None)),
+        ("Produce, all shards", [3 * n, 3 * n, n, n * bytes], &|| client.produce(SINGLE, &all, None)),
+        ("Fetch, one shard", [5, 5, 0, 0], &|| client.fetch(&all[..1], 1, 1, || ())),
+        ("Fetch, all shards", [5 * n, 5 * n, 0, 0], &|| client.fetch(&all, 1, all.len(), || ())),
+        ("Long poll, one produce", [4 * n + 5, 4 * n + 5, 1, bytes], &|| long_poll(&all[..1])),
+        ("Long poll, a produce per shard", [13 * n, 13 * n, n, n * bytes], &|| long_poll(&all)),
+        ("ListOffsets", [2 * n, 2 * n, 0, 0], &|| client.list_offsets()),
+        ("OffsetCommit", [2, 2, 3, 100 * n + 200], &|| client.commit_offsets(&all)),
+        ("Transaction, one shard", [11, 11, 11, 2 * bytes], &|| client.transact(&all[..1])),
+        ("Transaction, all shards", [7 * n, 7 * n, 2 * n + 9, (n + 1) * bytes], &|| client.transact(&all)),
+        ("Replicated produce, one shard", [3, 3, 3, 3 * bytes], &|| {
+            client.produce(REPLICATED, &replicated[..1], None)
+        }),
+        ("Replicated produce, all shards", [3 * n, 3 * n, 3 * n, 3 * n * bytes], &|| {
+            client.produce(REPLICATED, &replicated, None)
+        }),
+        ("Idle second", [24 * n, 24 * n, 0, 0], &|| pass(Duration::from_secs(1).saturating_sub(PAUSE))),
+    ];
+    let mut exceeded = Vec::new();
+    for (name, budget, request) in budgets {
+        let cost = measure(&client, total_cost, request);
+        println!("{shards:2} shards  {name:32} {cost:?}");
+        assert_eq!(cost[0] > 0, shards > 1, "{name}: messages are not counted");
+        if cost.iter().zip(budget).any(|(count, limit)| *count > limit) {
+            exceeded.push(format!("{name}: {cost:?} exceeds {budget:?}"));
+        }
+    }
+    assert!(exceeded.is_empty(), "{exceeded:#?}");
+}
+
+#[test]
+fn costs_with_1_shard() {
+    assert_costs(1);
+}
+
+#[test]
+fn costs_with_4_shards() {
+    assert_costs(4);
+}
+
+#[test]
+fn costs_with_32_shards() {
+    assert_costs(32);
+}
+
+#[test]
+fn remote_markers_and_verification_bypass_core_0() {
+    let client = ShardClient::start([4; BROKERS], &[]);
+    let partitions = client.one_per_shard(SINGLE);
+    let sent_by_core_0 =
+        |client: &ShardClient| from_fn(|machine| client.node(machine).cores[0].counters.core_messages.get());
+    assert_eq!(
+        measure::<BROKERS>(&client, sent_by_core_0, || client.transact(&partitions[1..])),
+        [0; BROKERS]
+    );
+}
+
+#[test]
+fn a_fetch_sees_a_commit_between_its_peek_and_its_registration() {
+    let client = ShardClient::start([2; BROKERS], &[]);
+    let partitions = client.one_per_shard(SINGLE);
+    let high_watermark = || client.locate(SINGLE, partitions[0]).1.high_watermark.0;
+    // The commit falls into that gap for some of the delays.
+    for delay_us in (0..1_000).step_by(5) {
+        let (before, producer) = (high_watermark(), client.send_produce(SINGLE, &partitions[..1], None));
+        client.cluster.universe.pass(Duration::from_micros(delay_us));
+        client.fetch(&partitions[..1], high_watermark() - before, 1, || ());
+        producer.close();
+    }
+}
