@@ -1,16 +1,15 @@
-//! The CPUs that a broker runs on: one executor each.
+//! Selects the CPUs that a broker runs on. `start::shards` assigns the shards to them.
 //!
-//! | `server.cores` | executors |
+//! | `server.cores` | CPUs |
 //! |---|---|
-//! | `auto` | one for each CPU of the machine but the last, pinned there |
-//! | `auto`, where the process was given some of the CPUs (`taskset`, a cpuset) | one for each of them, pinned there |
-//! | `auto`, where a cgroup gives less time than there are CPUs | one for each CPU's worth of that time but one, not pinned: nobody says which of them are free |
-//! | `all` | one for each CPU of the process, pinned there |
-//! | `0,2-3` | one on each of these |
+//! | `auto` | all but the last |
+//! | `auto` with a CPU set (`taskset`, a cpuset) | the whole set |
+//! | `auto` with a cgroup CPU quota | one fewer than the quota, without pinning, because any CPU may be busy |
+//! | `all` | every CPU that the process may use |
+//! | `0,2-3` | the listed CPUs |
 //!
-//! One CPU is left out because others need it: the kernel's threads that write and flush for us, whatever else
-//! serves this process, and clients on the same machine. On two CPUs shared with a load generator one executor
-//! does more than two, at half the CPU time a byte and less (`docs/internals/architecture.md`).
+//! `auto` leaves one CPU for the kernel's I/O threads and for local clients. On two CPUs shared with a load generator,
+//! one shard is faster than two (`docs/internals/architecture.md`).
 
 use std::num::NonZero;
 

@@ -68,9 +68,20 @@ pub(super) const DEFS: &[Def] = &[
     text("interbroker.ssl.truststore.location", None, "The CA that issues this cluster's broker certificates. Any holder of a certificate from this CA \
         is trusted as a broker, so use the CA for nothing else."),
     secret("interbroker.ssl.truststore.password", "Password for interbroker.ssl.truststore.location."),
+    // At 40 MB/s, a shutdown copies the default in 54 s: less than half of the packaged service's stop timeout.
+    Def::new(
+        "journal.backlog_bytes",
+        Kind::Long(-1, i64::MAX),
+        Some("2147483648"),
+        "Limit of the journal backlog across all cores. While the disk is saturated, records stay in journal \
+         files and are copied to segments later. At the limit, new records are written twice, which lowers \
+         throughput. A graceful shutdown copies the backlog first. 0 disables the backlog. -1 removes the \
+         limit, and a shutdown then leaves the backlog in place.",
+    )
+    .fixed(),
     Def::new("journal.file_bytes", Kind::Long(MIB, BYTES_MAX), Some("67108864"), "Size of each journal (write-ahead log) file.")
         .fixed(),
-    Def::new("journal.files", Kind::Long(2, 1024), Some("4"), "Maximum number of journal files per core.").fixed(),
+    Def::new("journal.files", Kind::Long(2, 1024), Some("4"), "Maximum number of journal files that recovery replays, per core and durability mode. Files kept only for the backlog do not count.").fixed(),
     Def::new(
         "journal.first_file_bytes",
         Kind::Long(MIB, BYTES_MAX),
@@ -148,6 +159,16 @@ pub(super) const DEFS: &[Def] = &[
         "How long a client may leave responses unread before its connection is closed.",
     )
     .fixed(),
+    Def::new(
+        "net.zero_copy",
+        Kind::Choice(&["auto", "always", "never"]),
+        Some("auto"),
+        "Whether large fetch responses and replication requests use zero-copy sends, which need Linux 6.2 \
+         and a connection without TLS. With `auto`, a connection switches to plain sends once the kernel \
+         reports that it copied the data, as it does on loopback. `always` ignores that report and is \
+         meant for testing. Both use plain sends when locked memory runs out.",
+    )
+    .fixed(),
     text("ringlog.audit.topic", None, "Topic that receives the audit log, with one JSON object per record. The topic is created if it \
         does not exist."),
     Def::new(
@@ -177,6 +198,15 @@ pub(super) const DEFS: &[Def] = &[
     )
     .fixed(),
     Def::new(
+        "server.busy_poll_us",
+        Kind::Long(0, 1_000_000),
+        Some("0"),
+        "How many microseconds an idle core polls for work before it sleeps. On a dedicated host, a value \
+         such as 1000 lowers latency, but a core with steady traffic then uses its whole CPU. 0 disables \
+         busy polling. The `glommio` fallback of server.ring ignores this setting.",
+    )
+    .fixed(),
+    Def::new(
         "server.cores",
         Kind::Text,
         Some("auto"),
@@ -202,7 +232,16 @@ pub(super) const DEFS: &[Def] = &[
          retention. A cluster member serves its local replicas without a quorum.",
     )
     .fixed(),
-    Def::new("server.stop_ms", WAIT, Some("10000"), "How long a graceful shutdown waits for requests in flight.").fixed(),
+    Def::new(
+        "server.shards",
+        Kind::Long(0, 1024),
+        Some("0"),
+        "Number of shards, which are assigned to the CPUs of server.cores in turn and may outnumber them. 0 runs \
+         one per CPU. With server.cores=auto, 0 also runs at most one per 128 MiB of memory, unless the data \
+         directory already has more.",
+    )
+    .fixed(),
+    Def::new("server.stop_ms", WAIT, Some("10000"), "How long a graceful shutdown waits for requests in flight. Copying the journal backlog afterwards has no time limit.").fixed(),
     Def::new(
         "server.tick_ms",
         Kind::Long(1, 1000),

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use engine::config::{BrokerSettings, Layer};
 use engine::config::{Origin, broker};
-use store::runtime::RingKind;
+use store::runtime::{RingKind, ZeroCopyMode};
 
 use crate::cores::CpuSelection;
 
@@ -55,8 +55,14 @@ pub struct Config {
     pub warning: Option<String>,
     /// CPUs, one executor each.
     pub cores: CpuSelection,
+    /// `server.shards`; 0 derives the count from the CPUs and the memory.
+    pub shards: usize,
     /// `server.ring`.
     pub ring: RingKind,
+    /// `server.busy_poll_us`.
+    pub busy_poll: Duration,
+    /// `net.zero_copy`.
+    pub zero_copy: ZeroCopyMode,
     /// `server.read_only`.
     pub read_only: bool,
     /// `server.stop_ms`.
@@ -189,10 +195,17 @@ impl Config {
                     "invalid value {text:?} for server.cores: use auto, all, or a CPU list such as 0,2-3"
                 ))
             })?,
+            shards: number("server.shards") as usize,
             ring: match text("server.ring").as_str() {
                 "plain" => RingKind::Plain,
                 "glommio" => RingKind::Glommio,
                 _ => RingKind::of_kernel(),
+            },
+            busy_poll: Duration::from_micros(number("server.busy_poll_us")),
+            zero_copy: match text("net.zero_copy").as_str() {
+                "always" => ZeroCopyMode::Always,
+                "never" => ZeroCopyMode::Never,
+                _ => ZeroCopyMode::Auto,
             },
             read_only: text("server.read_only").eq_ignore_ascii_case("true"),
             stop: ms("server.stop_ms"),

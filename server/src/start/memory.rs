@@ -18,7 +18,6 @@
 //! | records that answers to fetches hold copies of | a sixteenth, divided by the cores, and four times the pool | 128 MiB a core |
 //! | one request, `socket.request.max.bytes` | an eighth, divided by the cores: each may receive one | 100 MiB |
 //! | requests above a quarter of `net.receive_bytes` that come at the same time | the same | four of the largest a core |
-//! | long frames of relaxed topics in the page cache | a tenth, divided by the cores: from there on Linux writes them back | the journal |
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -102,8 +101,6 @@ pub(super) struct MemoryBudget {
     /// What large requests that come at the same time may have together on one core, bytes; and large batches that are
     /// read at the same time.
     pub(super) requests_bytes_max: usize,
-    /// What of a core's journal may lie in the page cache alone, bytes.
-    pub(super) dirty_bytes_per_core: u64,
     /// Whether there is room for freed pages to wait for their next use.
     pub(super) keeps_freed: bool,
     /// What was cut, a sentence each.
@@ -154,7 +151,6 @@ pub(super) fn fit(config: &mut Config, cores: usize, limit: u64) -> Result<Memor
         request_bytes_max,
         requests_bytes_max,
         copy_bytes_per_core: copies,
-        dirty_bytes_per_core: limit / 10 / cores as u64,
         keeps_freed: limit >= ROOMY_BYTES,
         cut,
     })

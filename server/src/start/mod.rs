@@ -10,6 +10,7 @@
 //! | `first_users` | SCRAM users that `ringlog cluster init` stores for the next startup |
 //! | `node_file` | `node.json` and the clean shutdown marker |
 //! | `memory` | Detects the memory limit and fits the buffer sizes to it |
+//! | `shards` | Chooses the number of shards and their CPUs |
 //! | `mailboxes` | The channels between cores |
 //! | `recover` | Rewrites the metadata of a stopped broker after its quorum is lost |
 //! | `serve` | The main task of each core |
@@ -32,6 +33,7 @@ mod node_file;
 mod ports;
 mod recover;
 mod serve;
+mod shards;
 mod stage;
 
 use std::net::SocketAddr;
@@ -177,9 +179,10 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
             )));
         }
     }
-    let cpus = config.cores.executors();
+    let memory_limit = memory::limit().unwrap_or(u64::MAX);
+    let cpus = shards::place(&config, &config.cores.executors(), memory_limit, &data)?;
     let cores = cpus.len();
-    let sizes = memory::fit(&mut config, cores, memory::limit().unwrap_or(u64::MAX))?;
+    let sizes = memory::fit(&mut config, cores, memory_limit)?;
     sizes.cut.iter().for_each(|cut| tracing::warn!("{cut}"));
     if !sizes.keeps_freed {
         store::heap::give_back_at_once();
@@ -218,7 +221,6 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
             journal_bytes: config.journal_bytes,
             journal_bytes_first: config.journal_bytes_first,
             journal_files: config.journal_files,
-            dirty_bytes_max: sizes.dirty_bytes_per_core,
             receive_bytes: config.receive_bytes_per_core(cores),
             requests_bytes_max: sizes.requests_bytes_max,
             copy_bytes: sizes.copy_bytes_per_core,
@@ -419,7 +421,8 @@ where
         cpu,
         pool_bytes: shared.config.pool_bytes_per_core(usize::from(shared.setup.cores)),
         ring: shared.config.ring,
-        ..ExecutorSettings::default()
+        busy_poll: shared.config.busy_poll,
+        zero_copy: shared.config.zero_copy,
     };
     Ok(store::runtime::start(settings, main)?)
 }

@@ -44,6 +44,7 @@ CHECKS = {
     "franz-go": cells("--client", "franz-go"),
     "librdkafka": cells("--client", "confluent-kafka"),
     "security-brief": secured("every_key", "permissions", "logins", "goodbye"),
+    "shards": ["shards.py", "{binary}", "{scratch}"],
     "kcat": ["check_kcat.py"],
     "confluent": ["check_confluent.py"],
     "kafka_python": ["check_kafka_python.py"],
@@ -59,7 +60,7 @@ CHECKS = {
     "rules": ["chaos/check_rules.py"],
 }
 SETS = {
-    "change": ("rules", "chaos", "java", "streams", "franz-go", "librdkafka", "kcat", "confluent", "security-brief"),
+    "change": ("rules", "chaos", "java", "streams", "franz-go", "librdkafka", "kcat", "confluent", "security-brief", "shards"),
     # The matrix and `security` hold their parts that have names of their own.
     "all": tuple(name for name in CHECKS if name not in ("java", "streams", "franz-go", "librdkafka", "security-brief")),
 }

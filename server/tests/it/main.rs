@@ -31,3 +31,4 @@ mod start_stop;
 mod timestamps;
 mod topic_administration;
 mod transactions;
+mod zero_copy;
