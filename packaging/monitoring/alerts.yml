@@ -63,6 +63,13 @@ groups:
         annotations:
           summary: "Broker {{ $labels.instance }} is rejecting produce requests because its disk is full"
           description: "Reduce retention.ms, or delete topics or records. No restart is needed."
+      - alert: RinglogBacklogAtLimit
+        expr: sum by (instance) (rate(ringlog_backlog_limit_hits_total[5m])) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is saturated and its journal backlog is at the limit"
+          description: "Records are written twice, which slows producers. Add disk bandwidth or raise journal.backlog_bytes."
       - alert: RinglogDamage
         expr: sum by (instance) (ringlog_damaged_ranges) > 0
         labels: { severity: warning }

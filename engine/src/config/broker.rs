@@ -103,6 +103,8 @@ pub struct BrokerSettings {
     pub disk_floor_bytes: Option<u64>,
     /// `ringlog.disk.ballast.bytes`.
     pub disk_ballast_bytes: u64,
+    /// `journal.backlog_bytes`, for all cores together; `None` is no limit.
+    pub backlog_bytes_max: Option<u64>,
     /// Settings of log compaction, for all cores together.
     pub cleaner: CleanerSettings,
     /// Settings of consumer groups.
@@ -480,6 +482,7 @@ impl BrokerSettings {
             producer_id_expiration_ms: int("producer.id.expiration.ms").into(),
             disk_floor_bytes: u64::try_from(long("ringlog.disk.floor.bytes")).ok(),
             disk_ballast_bytes: long("ringlog.disk.ballast.bytes") as u64,
+            backlog_bytes_max: u64::try_from(long("journal.backlog_bytes")).ok(),
             cleaner: CleanerSettings {
                 enabled: bool("log.cleaner.enable"),
                 dedupe_bytes: long("log.cleaner.dedupe.buffer.size") as u64,

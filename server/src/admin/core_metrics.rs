@@ -202,15 +202,66 @@ const SHARD: &[ShardMetric] = &[
     (
         "unwritten_bytes",
         "gauge",
-        "Acknowledged bytes that are in the journal but not yet in a segment.",
+        "Acknowledged bytes in memory that await their segment write. This excludes the backlog.",
         |r| r.shard.unwritten_bytes,
     ),
+    (
+        "backlog_bytes",
+        "gauge",
+        "Bytes stored only in journal files because the disk was saturated. See journal.backlog_bytes.",
+        |r| r.shard.backlog_bytes,
+    ),
+    ("backlog_file_bytes", "gauge", "Size of the journal files that are kept for the backlog.", |r| {
+        r.shard.backlog_file_bytes
+    }),
+    (
+        "backlog_limit_hits",
+        "counter",
+        "Segment writes that were not deferred because the backlog had reached journal.backlog_bytes.",
+        |r| r.shard.backlog_limit_hits,
+    ),
+    ("backlog_bytes_deferred", "counter", "Bytes added to the backlog.", |r| r.shard.backlog_bytes_deferred),
+    ("backlog_bytes_read", "counter", "Bytes of segment reads that were served from the backlog.", |r| {
+        r.shard.backlog_bytes_read
+    }),
+    ("backlog_bytes_backfilled", "counter", "Bytes copied from the backlog to segments.", |r| {
+        r.shard.backlog_bytes_backfilled
+    }),
+    (
+        "backlog_bytes_skipped",
+        "counter",
+        "Backlog bytes that retention deleted before they were copied.",
+        |r| r.shard.backlog_bytes_skipped,
+    ),
+    (
+        "backlog_maps_rebuilt",
+        "counter",
+        "Journal file maps that were missing or corrupt and were rebuilt.",
+        |r| r.shard.backlog_maps_rebuilt,
+    ),
+    ("relaxed_commits", "counter", "Commits to the journal of relaxed topics.", |r| r.shard.relaxed_commits),
+    ("relaxed_bytes", "counter", "Bytes written to the journal of relaxed topics.", |r| {
+        r.shard.relaxed_bytes
+    }),
+    ("relaxed_flushes", "counter", "Flushes of the journal of relaxed topics.", |r| r.shard.relaxed_flushes),
+    (
+        "relaxed_bytes_flushed",
+        "counter",
+        "Bytes of the journal of relaxed topics that flushes covered. Offset commits and durable writes add none.",
+        |r| r.shard.relaxed_bytes_flushed,
+    ),
+    ("lane_changes", "counter", "Partitions that moved between the durable and the relaxed journal.", |r| {
+        r.shard.lane_changes
+    }),
     ("pool_bytes", "gauge", "Size of the I/O buffer pool.", |r| r.shard.pool_bytes),
     ("pool_bytes_free", "gauge", "Free bytes in the I/O buffer pool.", |r| r.shard.pool_bytes_free),
     ("connections", "gauge", "Open client connections.", |r| r.connections as u64),
     ("receive_bytes", "gauge", "Memory in use for receiving requests.", |r| r.receive_bytes as u64),
     ("lease_bytes", "gauge", "Memory held by the records of unsent fetch responses.", |r| {
         r.lease_bytes as u64
+    }),
+    ("zero_copy_pinned_bytes", "gauge", "Bytes of zero-copy sends that the kernel has not released.", |r| {
+        r.zero_copy_pinned_bytes as u64
     }),
     ("io_queue_depth", "gauge", "Disk operations in flight.", |r| r.disk_ops as u64),
     ("commit_waiters", "gauge", "Requests waiting for a journal commit.", |r| r.commit_waiters as u64),

@@ -60,8 +60,6 @@ pub struct CoreSizes {
     pub journal_bytes_first: u64,
     /// The maximum number of journal files.
     pub journal_files: usize,
-    /// The most journal bytes that may be in the page cache without being flushed.
-    pub dirty_bytes_max: u64,
     /// The memory for receive buffers.
     pub receive_bytes: usize,
     /// The total memory for large requests that are received concurrently.
@@ -90,7 +88,10 @@ impl Setup {
             journal_bytes: self.sizes.journal_bytes,
             journal_bytes_first: self.sizes.journal_bytes_first,
             journal_files: self.sizes.journal_files,
-            dirty_bytes_max: self.sizes.dirty_bytes_max,
+            backlog_bytes_max: self
+                .settings
+                .backlog_bytes_max
+                .map(|bytes| bytes.div_ceil(u64::from(self.cores))),
             adopted_bytes_min: self.sizes.adopted_bytes_min,
             producer_expiration_ms: self.settings.producer_id_expiration_ms,
             retention_check_interval_ms: self.settings.retention_check_interval_ms,
