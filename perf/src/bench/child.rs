@@ -23,8 +23,9 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often one that is not ready is looked at.
 const READY_LOOK: Duration = Duration::from_millis(1);
 
-/// How long it may take to drain before it is killed.
-const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a broker may take to stop before it is killed. As in the packaged service, this covers copying the default
+/// journal backlog on a slow disk.
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Kernel clock ticks a second in `/proc/stat` and `/proc/PID/stat`: fixed in the kernel's interface.
 pub(super) const TICKS_PER_S: f64 = 100.0;

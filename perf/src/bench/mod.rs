@@ -27,6 +27,7 @@
 //! | `distributed`, `ssh_worker`, `merge` | Load from several hosts, and `report merge` |
 //! | `first_run` | The summary of `ringlog` without arguments |
 //! | `stages` | Per-stage latency from the broker's admin endpoint |
+//! | `backlog` | The journal backlog from the same endpoint |
 //! | `broker_events` | Times of segment rolls, checkpoints and other background work |
 //! | `outcome` | Converts measurements into report sections |
 //! | `session` | Broker lifecycle and cleanup across one or more runs |
@@ -47,6 +48,7 @@
 //! - A local broker's data is deleted afterwards, even on failure, unless `--keep-data` is given.
 
 mod assemble;
+mod backlog;
 mod broker_events;
 pub(crate) mod builtin;
 pub mod child;

@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 
 use super::BenchArgs;
+use super::backlog::BacklogReading;
 use super::broker_events::BrokerEventSampler;
 use super::child::{self, BrokerProcess, all_ready, version_of};
 use super::resolve::ResolvedLoad;
 use super::stages::{self, BrokerMetricsSnapshot};
 use super::{cluster, disk, run_floors};
+use crate::admin;
 use crate::default_dirs::create_unique_dir;
 use crate::exit::{UsageError, sentence};
 use crate::load::client::{Client, ClientError};
@@ -168,6 +170,14 @@ impl Target {
     pub(super) fn metrics(&self) -> Option<BrokerMetricsSnapshot> {
         let admin = self.alone()?.admin.as_deref()?;
         stages::look(admin).inspect_err(|e| eprintln!("ringlog: {}", sentence(e))).ok()
+    }
+
+    /// The journal backlog of each local broker; `None` for one that does not respond.
+    pub(super) fn backlogs(&self) -> Vec<Option<BacklogReading>> {
+        let Target::Own { nodes, .. } = self else { return Vec::new() };
+        let read =
+            |node: &Node| BacklogReading::parse(&admin::get(node.broker.admin.as_deref()?, "/metrics").ok()?);
+        nodes.iter().map(read).collect()
     }
 
     /// Starts sampling the background work of a single local broker.

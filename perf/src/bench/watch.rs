@@ -3,12 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
+use super::backlog::BacklogReading;
 use super::broker_events::BrokerEventSampler;
 use super::cpu_stats::{CpuInterference, CpuSnapshot};
 use super::disk_stats::{DiskSampler, MonitoredDisk};
 use super::profile::{Profiler, RunningProfiler};
 use super::stages::BrokerMetricsSnapshot;
 use super::target::Target;
+use crate::report::backlog::JournalBacklog;
 use crate::report::data::{DiskUse, Profile};
 use crate::report::json::RunReport;
 use crate::report::stages::BrokerStages;
@@ -22,6 +24,7 @@ pub(super) struct LocalObserver {
     rss_bytes_max: Option<u64>,
     pool_bytes: Option<u64>,
     stages: Option<BrokerStages>,
+    backlog: Option<JournalBacklog>,
     disk: Option<DiskUse>,
     profile: Option<Profile>,
     interference: Option<CpuInterference>,
@@ -32,6 +35,7 @@ struct WindowSamplers {
     cpu_seconds_at_start: Option<f64>,
     disk: Option<DiskSampler>,
     metrics_at_start: Option<BrokerMetricsSnapshot>,
+    backlogs_at_start: Vec<Option<BacklogReading>>,
     events: Option<BrokerEventSampler>,
     host_at_start: Option<CpuSnapshot>,
     profiler: Option<RunningProfiler>,
@@ -51,6 +55,7 @@ impl LocalObserver {
             // Before the broker's metrics, which can take half a second: the disk's bytes must cover the whole window.
             disk: MonitoredDisk::below(data, pids.clone()).and_then(|device| device.watch(length)),
             metrics_at_start: target.metrics(),
+            backlogs_at_start: target.backlogs(),
             events: target.sample_events(),
             host_at_start: CpuSnapshot::now(),
             profiler: profiler.filter(|_| !pids.is_empty()).and_then(|profiler| profiler.start(&pids)),
@@ -81,6 +86,9 @@ impl LocalObserver {
     pub(super) fn window_ended(&mut self, target: &Target) {
         self.read_kernel_counters(target);
         let Some(samplers) = self.samplers.take() else { return };
+        // First, because an idle broker starts to copy its backlog at once.
+        let backlogs = target.backlogs().into_iter().zip(samplers.backlogs_at_start);
+        self.backlog = JournalBacklog::total(backlogs.filter_map(|(end, start)| Some(end?.since(start?))));
         self.stages = samplers.metrics_at_start.and_then(|start| target.metrics()?.since(&start).ok());
         if let Some((stages, events)) = self.stages.as_mut().zip(samplers.events) {
             stages.marks = events.finish();
@@ -94,6 +102,7 @@ impl LocalObserver {
         report.broker.rss_bytes_max = self.rss_bytes_max;
         report.broker.pool_bytes = self.pool_bytes;
         report.broker.stages.clone_from(&self.stages);
+        report.broker.backlog = self.backlog;
         report.disk.clone_from(&self.disk);
         report.profile.clone_from(&self.profile);
         report.validity.steal_share = self.interference.map(|shares| shares.steal);

@@ -80,7 +80,7 @@ pub fn mismatches(runs: &[&Run]) -> Mismatches {
 
 /// A phrase if acknowledgements guarantee different things in these runs.
 pub fn unlike_durability(runs: &[&Run]) -> Option<String> {
-    let labels = distinct(runs.iter().map(|run| run.document.durability.label.clone()));
+    let labels = distinct(runs.iter().map(|run| run.document.durability.displayed().to_string()));
     (labels.len() > 1).then(|| format!("the durability modes differ ({})", labels.join(" | ")))
 }
 
@@ -92,7 +92,7 @@ pub(super) fn series_key(report: &RunReport) -> BTreeMap<String, String> {
     let product = report.broker.name.split_whitespace().next().unwrap_or_default();
     let fields = [
         ("machine", report.machine.hardware_id.as_str()),
-        ("durability", &report.durability.label),
+        ("durability", report.durability.displayed()),
         ("broker", product),
         ("target", if report.remote.is_some() { &report.broker.address } else { "local" }),
         ("mode", report.setting("load.mode").unwrap_or_default()),
@@ -263,7 +263,7 @@ pub(super) fn facts(runs: &[Run]) -> BTreeMap<String, BTreeSet<String>> {
             broker.cores.iter().map(u32::to_string).collect::<Vec<_>>().join(","),
         );
         add("broker buffers".to_string(), broker.buffers.word().to_string());
-        add("durability".to_string(), durability.label.clone());
+        add("durability".to_string(), durability.displayed().to_string());
         if let Ok(Value::Object(fields)) = serde_json::to_value(machine) {
             for (name, value) in fields {
                 let value = value.as_str().map_or_else(|| value.to_string(), str::to_string);

@@ -186,7 +186,7 @@ impl From<RunSet> for Source {
             runs: Some(set.runs.len()),
             broker: Some(first.broker.name.clone()),
             workload: Some(first.workload.clone()),
-            durability: Some(first.durability.label.clone()),
+            durability: Some(first.durability.displayed().to_string()),
             records_per_s: stats::median(reports().map(|report| report.throughput.records_per_s)),
             data_check: worst_first
                 .into_iter()

@@ -8,6 +8,7 @@ use super::noise::NoiseEntry;
 use super::stats::Finding;
 use super::table::{Table, in_markdown};
 use super::verdict::{ComparisonDocument, MergedLatencies};
+use crate::report::data::displayed_durability;
 use crate::report::json::Percentiles;
 use crate::report::quantile::LADDER;
 use crate::report::terminal::Screen;
@@ -46,7 +47,10 @@ pub fn noise(entry: &NoiseEntry) -> String {
     let mut out = format!(
         "{} · {} · {} runs, {} consecutive pairs\n95 % of five-pair comparisons of identical runs differ \
          by less than:\n",
-        entry.workload, entry.durability, entry.runs, entry.pairs
+        entry.workload,
+        displayed_durability(&entry.durability),
+        entry.runs,
+        entry.pairs
     );
     for (name, metric) in METRICS.iter() {
         if let Some(floor) = entry.floors.get(*name) {
@@ -95,7 +99,7 @@ fn head(document: &ComparisonDocument) -> String {
         "{} · {} · {} · machine {}",
         pairs_words(document),
         document.workload,
-        document.durability,
+        displayed_durability(&document.durability),
         document.hardware_id
     );
     let _ = writeln!(out, "noise floor: {}\n", document.noise.source);

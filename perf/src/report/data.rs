@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::backlog::JournalBacklog;
 pub use super::disk::DiskUse;
 pub use super::floors::{Floor, FloorGroup, FloorRatio, FloorUnit, Floors, FloorsSource};
 pub use super::profile::Profile;
@@ -268,11 +269,19 @@ pub enum DurabilityMode {
     },
 }
 
+/// Saved reports and noise floors are matched by a label that ends with this, although it is true only of Ringlog.
+const FLUSH_METHOD: &str = " (fdatasync per group)";
+
+/// A stored durability label as pages and summaries show it, for any broker.
+pub(crate) fn displayed_durability(label: &str) -> &str {
+    label.strip_suffix(FLUSH_METHOD).unwrap_or(label)
+}
+
 impl DurabilityMode {
-    /// As printed.
+    /// The label that reports and noise floors store.
     pub fn label(&self) -> String {
         match self {
-            Self::Flushed { acks } => format!("acks={}, flushed (fdatasync per group)", acks.word()),
+            Self::Flushed { acks } => format!("acks={}, flushed{FLUSH_METHOD}", acks.word()),
             Self::Relaxed { acks, flush_messages, flush_ms } => {
                 let count = if *flush_messages == i64::MAX {
                     "never".to_string()
@@ -337,6 +346,8 @@ pub struct BrokerFacts {
     pub ready_ms: Option<f64>,
     /// What its own clocks said of the window; `None` unless it has an admin endpoint that we know.
     pub stages: Option<BrokerStages>,
+    /// The journal backlog, summed over the brokers that reported one.
+    pub backlog: Option<JournalBacklog>,
 }
 
 impl BrokerFacts {
@@ -356,6 +367,7 @@ impl BrokerFacts {
             buffers: BufferMode::Unknown,
             ready_ms: None,
             stages: None,
+            backlog: None,
         }
     }
 }

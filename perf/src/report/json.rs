@@ -9,10 +9,12 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
+use super::backlog::JournalBacklog;
 use super::cluster::{Cluster, Failover};
 use super::data::{
     BrokerFacts, CheckVerdict, DiskUse, DurabilityMode, FloorRatio, Floors, Interval, LatencySet,
     LoadSettings, MachineFingerprint, Profile, Setting, SetupTimes, SloResult, Verdict, WarmUpFacts,
+    displayed_durability,
 };
 use super::generator::GeneratorFacts;
 use super::groups::ConsumerGroups;
@@ -133,7 +135,7 @@ impl RunReport {
              load.omb-revision, used one topic and no consumer groups"
                 .to_string()
         });
-        clock.into_iter().chain(omb).collect()
+        self.broker.backlog.into_iter().flat_map(JournalBacklog::caveats).chain(clock).chain(omb).collect()
     }
 }
 
@@ -186,11 +188,18 @@ impl Transactions {
 /// What an acknowledgement meant, and its sentence.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Durability {
-    /// As printed in headers.
+    /// Identifies the mode in comparisons and noise floors.
     pub label: String,
     /// `mode`, `acks` and what belongs to the mode.
     #[serde(flatten)]
     pub mode: DurabilityMode,
+}
+
+impl Durability {
+    /// The text for pages and summaries.
+    pub(crate) fn displayed(&self) -> &str {
+        displayed_durability(&self.label)
+    }
 }
 
 impl From<DurabilityMode> for Durability {

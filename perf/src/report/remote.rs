@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::backlog::JournalBacklog;
 use super::data::{Acks, DiskUse, DurabilityMode, MachineFingerprint};
 use super::disk::per_s;
 use super::stages::BrokerStages;
@@ -56,6 +57,8 @@ pub struct RemoteBroker {
     pub rss_bytes: Option<u64>,
     /// Its stage latencies and per-core CPU utilization.
     pub stages: Option<BrokerStages>,
+    /// Its journal backlog.
+    pub backlog: Option<JournalBacklog>,
     /// The disk that holds its data directory.
     pub disk: Option<DiskUse>,
     /// What is missing, and why.

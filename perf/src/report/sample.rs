@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
+use super::backlog::JournalBacklog;
 use super::cluster::{self, Cluster, Failover, KilledBroker, Replication};
 use super::curve::{
     CURVE_SCHEMA_VERSION, CurveDocument, CurveKind, CurveLimit, CurvePoint, LimitingFactor, SearchResult,
@@ -162,6 +163,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             buffers: BufferMode::Unregistered,
             ready_ms: Some(38.2),
             stages: Some(stages()),
+            backlog: Some(JournalBacklog { start_bytes: 0, end_bytes: 0, limit_reached: false }),
         },
         throughput: rates(records),
         throughput_read: Some(rates(read)),

@@ -44,6 +44,7 @@ pub fn run(seed: u64) -> Run {
         cpu_seconds: report.broker.cpu_seconds,
         rss_bytes: report.broker.rss_bytes_max,
         stages: report.broker.stages.clone(),
+        backlog: report.broker.backlog,
         disk: report.disk.clone(),
         note: None,
     };

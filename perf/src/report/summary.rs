@@ -209,7 +209,7 @@ fn verdict(out: &mut String, document: &RunReport) {
         " {verdict}{partial} · late sends {} · achieved {} of planned rate · {}",
         units::percent(document.validity.late_share),
         units::percent(document.validity.achieved_share),
-        document.durability.label,
+        document.durability.displayed(),
     );
     if let (Some(ceiling), Some(share)) =
         (document.validity.generator_ceiling_mb_per_s, document.validity.generator_ceiling_share)

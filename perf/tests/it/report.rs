@@ -147,6 +147,27 @@ fn the_second_read_pass_after_a_failover_is_explained() {
 }
 
 #[test]
+fn a_backlog_is_shown_and_its_setting_is_named_at_the_limit() {
+    let mut run = SAMPLE.clone();
+    for (end_bytes, limit_reached) in [(0, false), (3 << 20, false), (3 << 20, true)] {
+        let backlog = run.document.broker.backlog.as_mut().expect("the sample has a backlog");
+        (backlog.end_bytes, backlog.limit_reached) = (end_bytes, limit_reached);
+        for text in [summary::summary(&run), page::page(&run)] {
+            assert_eq!(text.contains("journal backlog of 3"), end_bytes > 0);
+            assert_eq!(text.contains("journal.backlog_bytes"), limit_reached);
+        }
+    }
+}
+
+#[test]
+fn the_flush_method_is_stored_but_not_claimed_of_a_broker() {
+    assert_eq!(SAMPLE.document.durability.label, "acks=all, flushed (fdatasync per group)");
+    for text in [summary::summary(&SAMPLE), page::page(&SAMPLE)] {
+        assert!(text.contains("acks=all, flushed") && !text.contains("fdatasync per group"));
+    }
+}
+
+#[test]
 fn throughput_is_bytes_over_wall_clock() {
     let (_dir, document, _) = written(&SAMPLE);
     let number = |key: &str| document["throughput"][key].as_f64().expect("a number");

@@ -7,6 +7,7 @@ use super::collector::Collector;
 use super::state::{SharedObservations, Window};
 use crate::bench::BenchArgs;
 use crate::load::plan::Plan;
+use crate::report::backlog::JournalBacklog;
 use crate::report::data::{BrokerFacts, DurabilityMode};
 use crate::report::json::RunReport;
 
@@ -96,6 +97,8 @@ impl RemoteObserver {
             }
             _ => {}
         }
+        report.broker.backlog =
+            JournalBacklog::total(cluster.brokers.iter().filter_map(|broker| broker.backlog));
         report.remote = Some(cluster);
     }
 }

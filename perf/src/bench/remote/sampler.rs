@@ -6,6 +6,7 @@ use anyhow::{Context, ensure};
 
 use super::host::{HostResponse, HostSnapshot};
 use crate::admin::{self, AdminStatus};
+use crate::bench::backlog::BacklogReading;
 use crate::bench::stages::BrokerMetricsSnapshot;
 use crate::exit::sentence;
 use crate::report::remote::RemoteBroker;
@@ -24,6 +25,7 @@ struct Reading {
     cpu_seconds: Option<f64>,
     rss_bytes: Option<f64>,
     metrics: BrokerMetricsSnapshot,
+    backlog: Option<BacklogReading>,
     /// `None` for a version without `/host`.
     host: Option<HostSnapshot>,
 }
@@ -75,6 +77,7 @@ impl BrokerSampler {
             cpu_seconds: value("process_cpu_seconds_total"),
             rss_bytes: value("process_resident_memory_bytes"),
             metrics: BrokerMetricsSnapshot::parse(&get("/histograms")?, &page)?,
+            backlog: BacklogReading::parse(&page),
         })
     }
 
@@ -116,6 +119,7 @@ impl BrokerSampler {
         let restarted = change(|r| r.started_s).is_some_and(|s| s > START_TIME_TOLERANCE_S);
         ensure!(!restarted, "the broker restarted");
         broker.stages = Some(now.metrics.since(&start.metrics)?);
+        broker.backlog = now.backlog.zip(start.backlog).map(|(now, start)| now.since(start));
         broker.cpu_seconds = change(|r| r.cpu_seconds);
         broker.rss_bytes = now.rss_bytes.map(|bytes| bytes as u64);
         let [before, after] = [start, &now].map(|reading| reading.host.as_ref()?.disk.as_ref());

@@ -75,7 +75,7 @@ fn header(document: &ComparisonDocument, a: &RunSet, b: &RunSet) -> String {
             "<p class=\"sub\"><span class=\"key {class}\"></span><strong>{name}</strong> {} · {} · {} · {} run{}</p>\n",
             escaped(&shortened(side.name(), LINE_SHOWN_MAX)),
             escaped(&shortened(&side.broker, LINE_SHOWN_MAX)),
-            escaped(&shortened(&set.runs[0].document.durability.label, LINE_SHOWN_MAX)),
+            escaped(&shortened(set.runs[0].document.durability.displayed(), LINE_SHOWN_MAX)),
             side.runs.len(),
             if side.runs.len() == 1 { "" } else { "s" }
         )

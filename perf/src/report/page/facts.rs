@@ -93,7 +93,7 @@ fn broker_facts(document: &RunReport) -> Vec<Fact> {
     let mut facts = vec![
         ("Broker", escaped(&shortened(&broker.name, VALUE_SHOWN_MAX))),
         ("Address", format!("<code>{}</code>", escaped(&broker.address))),
-        ("Durability", escaped(&document.durability.label)),
+        ("Durability", escaped(document.durability.displayed())),
         ("Buffers", broker.buffers.word().to_string()),
     ];
     if let Some(pid) = broker.pid {
@@ -119,6 +119,12 @@ fn broker_facts(document: &RunReport) -> Vec<Fact> {
     }
     if let Some(rss) = broker.rss_bytes_max {
         facts.push(("Resident memory, max", figure("broker.rss_bytes_max", rss, &units::bytes(rss))));
+    }
+    if let Some(bytes) = broker.backlog.map(|backlog| backlog.end_bytes) {
+        facts.push((
+            "Journal backlog at the end",
+            figure("broker.backlog.end_bytes", bytes, &units::bytes(bytes)),
+        ));
     }
     if let Some(pool) = broker.pool_bytes {
         facts.push(("Buffer pool", figure("broker.pool_bytes", pool, &units::bytes(pool))));
@@ -258,7 +264,7 @@ fn durability_words(document: &RunReport) -> String {
             "the broker did not report whether it flushes before acknowledging."
         }
     };
-    format!("{}: {meaning}", document.durability.label)
+    format!("{}: {meaning}", document.durability.displayed())
 }
 
 /// Names the run and the writer.

@@ -34,7 +34,7 @@ pub(super) fn header(document: &RunReport) -> String {
         units::significant_trimmed(document.warm_up_s),
         escaped(&document.machine.hardware_id),
         escaped(&load_words(document)),
-        term("Durability", &escaped(&document.durability.label)),
+        term("Durability", &escaped(document.durability.displayed())),
         escaped(&broker_words(document)),
         term("Validity", &format!("<span class=\"badge {class}\">{word}</span>")),
     );

@@ -74,7 +74,7 @@ fn header(document: &CurveDocument) -> String {
         calendar::utc(document.started_unix_ms),
         escaped(&shortened(&document.broker.name, WORDS_SHOWN_MAX)),
         escaped(&document.machine.hardware_id),
-        escaped(&shortened(&document.durability.label, WORDS_SHOWN_MAX)),
+        escaped(&shortened(document.durability.displayed(), WORDS_SHOWN_MAX)),
         if document.partial { "<span class=\"badge warn\">PARTIAL</span>" } else { "" },
     );
     if let Some(found) = &document.found {

@@ -1,0 +1,41 @@
+//! The journal backlog of the brokers under test: disk writes that a run postponed.
+
+use serde::{Deserialize, Serialize};
+
+use super::units;
+
+/// Acknowledged bytes that are only in journal files, before and after the measurement.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JournalBacklog {
+    /// At the start of the measurement.
+    pub start_bytes: u64,
+    /// At its end.
+    pub end_bytes: u64,
+    /// Whether `journal.backlog_bytes` forced records to be written twice during the measurement.
+    pub limit_reached: bool,
+}
+
+impl JournalBacklog {
+    /// The sum over several brokers; `None` if there are none.
+    pub(crate) fn total(brokers: impl Iterator<Item = Self>) -> Option<Self> {
+        brokers.reduce(|a, b| Self {
+            start_bytes: a.start_bytes.saturating_add(b.start_bytes),
+            end_bytes: a.end_bytes.saturating_add(b.end_bytes),
+            limit_reached: a.limit_reached || b.limit_reached,
+        })
+    }
+
+    /// What a reader of the throughput must know; empty if the run postponed nothing.
+    pub(super) fn caveats(self) -> impl Iterator<Item = String> {
+        let left = (self.end_bytes > 0).then(|| {
+            format!(
+                "a journal backlog of {} was not yet copied to segments at the end ({} at the start)",
+                units::bytes(self.end_bytes),
+                units::bytes(self.start_bytes)
+            )
+        });
+        let limit = "the journal backlog reached its limit, so records were written twice; \
+                     raise journal.backlog_bytes or shorten retention";
+        left.into_iter().chain(self.limit_reached.then(|| limit.to_string()))
+    }
+}
