@@ -77,7 +77,7 @@ fn a_broker_that_is_killed_between_checkpoints_has_lost_nothing() {
 
 #[test]
 fn a_disk_that_is_slower_than_the_producers_holds_them_back() {
-    let rig = Rig::with(Fault::Slow(5));
+    let rig = Rig::slow(Fault::Errors, 5);
     killed_under_load(&rig.data(), 24 << 20);
 }
 

@@ -22,8 +22,6 @@ pub(crate) enum Fault {
     Errors,
     /// Nothing is answered while it is told so.
     Hang,
-    /// Each write takes this many milliseconds.
-    Slow(u32),
     /// What was not flushed is lost when the power goes. It can hang too.
     PowerLoss,
 }
@@ -46,10 +44,16 @@ impl Rig {
 
     /// As [`Rig::build`], for any fault.
     pub(crate) fn with(fault: Fault) -> Rig {
-        Rig::try_build(fault).expect("this test needs root, loop devices, nbdkit, nbdfuse and e2fsprogs")
+        Rig::slow(fault, 0)
     }
 
-    fn try_build(fault: Fault) -> Result<Rig, String> {
+    /// As [`Rig::with`], for a disk that delays each write.
+    pub(crate) fn slow(fault: Fault, write_delay_ms: u32) -> Rig {
+        Rig::try_build(fault, write_delay_ms)
+            .expect("this test needs root, loop devices, nbdkit, nbdfuse and e2fsprogs")
+    }
+
+    fn try_build(fault: Fault, write_delay_ms: u32) -> Result<Rig, String> {
         if !rustix::process::geteuid().is_root() {
             return Err("it needs root".to_owned());
         }
@@ -65,9 +69,11 @@ impl Rig {
         let nbdkit = Command::new("nbdkit")
             .args(["-f", "-U"])
             .arg(&socket)
+            .arg("--filter=delay")
             .args(fault.filters().iter().map(|filter| format!("--filter={filter}")))
             .arg("file")
             .arg(&image)
+            .arg(format!("wdelay={write_delay_ms}ms"))
             .args(rig.filter_settings())
             .stderr(Stdio::null())
             .spawn()
@@ -108,7 +114,6 @@ impl Rig {
                 file("error-pread-file", "fail-reads"),
             ],
             Fault::Hang => vec![file("pause-control", "pause")],
-            Fault::Slow(ms) => vec![format!("wdelay={ms}ms")],
             Fault::PowerLoss => vec![file("pause-control", "pause"), "cache=writeback".to_owned()],
         }
     }
@@ -177,7 +182,6 @@ impl Fault {
         match self {
             Fault::Errors => &["error"],
             Fault::Hang => &["pause"],
-            Fault::Slow(_) => &["delay"],
             Fault::PowerLoss => &["pause", "cache"],
         }
     }
@@ -221,7 +225,7 @@ impl Drop for Rig {
                 self.fail_writes(false);
                 self.fail_reads(false);
             }
-            Fault::Hang | Fault::Slow(_) | Fault::PowerLoss => {}
+            Fault::Hang | Fault::PowerLoss => {}
         }
         self.take_down();
     }

@@ -17,12 +17,14 @@ use crate::process::Process;
 const GROUPS: usize = 3;
 
 /// Two producers share a partition; one has batches so large that they go straight to their segment; one writes
-/// to a topic that is compacted and one to a topic that is cut from its start.
-const SHAPES: [Shape; 6] = [
+/// to a topic that is compacted and one to a topic that is cut from its start. One topic is relaxed, which a killed
+/// process must not lose either.
+const SHAPES: [Shape; 7] = [
     shape("log", 0, 9_000, 0, 3),
     shape("log", 0, 150, 0, 3),
     shape("log", 1, 30_000, 0, 6),
     shape("log", 2, 420_000, 0, 60),
+    shape("relaxed", 0, 9_000, 0, 6),
     shape("latest", 0, 40_000, 17, 3),
     shape("young", 0, 60_000, 0, 5),
 ];
@@ -88,6 +90,10 @@ impl History {
             [&small[..], &[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")]].concat();
         assert_eq!(client.create_topic("log", 3, &small), ErrorCode::None);
         assert_eq!(client.create_topic("latest", 1, &compact), ErrorCode::None);
+        assert_eq!(
+            client.create_topic("relaxed", 1, &[small[0], ("flush.messages", "1000000")]),
+            ErrorCode::None
+        );
         // Segments of at least a mebibyte are kept for reuse when they are full.
         let cut = [("segment.bytes", "1500000"), ("retention.bytes", "3145728")];
         assert_eq!(client.create_topic("young", 1, &cut), ErrorCode::None);

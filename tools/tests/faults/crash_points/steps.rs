@@ -48,7 +48,13 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("allocate journal", &[(First, 2)]),
     ("write journal", &[(First, 1), (Load, 60)]),
     ("flush journal", &[(First, 1), (Load, 60)]),
-    ("remove journal", &[]),
+    // A clean stop removes the files of the relaxed lane.
+    ("remove journal", &[(Stop, 2)]),
+    // The guard file of the relaxed lane.
+    ("replace journal", &[]),
+    // Maps exist only on a saturated disk, which the `backlog` tests provide.
+    ("replace map", &[]),
+    ("remove map", &[]),
     ("open checkpoint", &[(First, 2)]),
     ("write checkpoint", &[(Load, 3), (Start, 2), (Stop, 2)]),
     ("flush checkpoint", &[(Load, 3), (Start, 2), (Stop, 2)]),

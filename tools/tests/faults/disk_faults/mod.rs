@@ -110,7 +110,7 @@ fn a_stop_on_a_disk_that_hangs_ends_once_the_disk_answers_and_keeps_what_was_ack
 
 #[test]
 fn a_slow_disk_is_served_and_not_called_broken() {
-    let rig = Rig::with(Fault::Slow(20));
+    let rig = Rig::slow(Fault::Errors, 20);
     let process = Process::start(&rig.data(), "0,1", &SETTINGS);
     let mut client = process.client();
     assert_eq!(client.create_topic("t", 2, &[]), ErrorCode::None);

@@ -1,0 +1,199 @@
+//! Faults while durable records are only in journal files and a relaxed topic shares their core.
+
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use engine::record::{BatchHeader, crc_matches};
+use rustix::process::Signal;
+use wire::ErrorCode;
+
+use crate::harness::until_within;
+use crate::lane::{Lane as Producer, Log, Shape};
+use crate::process::{PATIENCE, Process, serve};
+use crate::rig::{Fault, Rig};
+
+const SETTINGS: [&str; 6] = [
+    "memory.pool_bytes=8388608",
+    "journal.first_file_bytes=2097152",
+    "journal.file_bytes=2097152",
+    "journal.files=2",
+    "ringlog.disk.ballast.bytes=1048576",
+    "log.scrub.io.max.bytes.per.second=0",
+];
+
+/// Makes the disk the bottleneck, even for an unoptimized broker on a busy machine.
+const WRITE_DELAY_MS: u32 = 20;
+/// More than `journal.files` can hold, so that recovery cannot restore the backlog by replaying it.
+const BACKLOG_BYTES: u64 = 6 << 20;
+const PARTITIONS: i32 = 8;
+const FLUSH_MESSAGES: usize = 20;
+
+fn start(data: &Path, settings: &[&str]) -> Process {
+    Process::start(data, "0", &[&SETTINGS, settings].concat())
+}
+
+/// Runs a broker until it kills itself at a step, as `store::failpoint` names it.
+fn crash_at(data: &Path, step: &str) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    command.args(serve(data, "0", &SETTINGS)).env("FAILPOINT", step);
+    let status = match Process::run(&mut command) {
+        Ok(mut broker) => broker.ended_within(PATIENCE),
+        Err(ended) => Some(ended.status),
+    };
+    assert_eq!(status.and_then(|status| status.signal()), Some(Signal::KILL.as_raw()), "{step}");
+}
+
+fn backlog_bytes(broker: &Process) -> u64 {
+    broker.metric("ringlog_backlog_bytes")
+}
+
+/// One producer for each durable partition, and last the producer of the relaxed topic.
+fn open_producers(broker: &Process) -> Vec<Producer> {
+    let mut client = broker.client();
+    client.stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    assert_eq!(client.create_topic("durable", PARTITIONS, &[("segment.bytes", "1048576")]), ErrorCode::None);
+    assert_eq!(
+        client.create_topic("relaxed", 1, &[("flush.messages", &FLUSH_MESSAGES.to_string())]),
+        ErrorCode::None
+    );
+    let durable = Shape {
+        topic: "durable",
+        partition: 0,
+        bytes: 16_000,
+        keys: 0,
+        rest: Duration::ZERO,
+        may_fail: true,
+    };
+    let relaxed = Shape { topic: "relaxed", bytes: 2_000, rest: Duration::from_millis(20), ..durable };
+    let shapes = (0..PARTITIONS).map(|partition| Shape { partition, ..durable }).chain([relaxed]);
+    shapes.enumerate().map(|(number, shape)| Producer::open(&mut client, number, shape)).collect()
+}
+
+/// Produces until there is a backlog, then calls `end` under load.
+fn build_backlog(broker: Process, end: impl FnOnce(Process)) -> Vec<Producer> {
+    let mut producers = open_producers(&broker);
+    let (address, counts) = (broker.addr, producers.iter().map(|_| AtomicU64::new(0)).collect::<Vec<_>>());
+    std::thread::scope(|scope| {
+        for (producer, count) in producers.iter_mut().zip(&counts) {
+            scope.spawn(move || producer.run(address, count));
+        }
+        until_within(2 * PATIENCE, "a backlog builds up", || {
+            counts.iter().all(|count| count.load(Ordering::Relaxed) > 3 * FLUSH_MESSAGES as u64)
+                && backlog_bytes(&broker) >= BACKLOG_BYTES
+        });
+        assert!(broker.metric("ringlog_relaxed_commits_total") > 0, "both journal lanes are in use");
+        end(broker);
+    });
+    producers
+}
+
+fn assert_nothing_lost(broker: &Process, producers: &mut [Producer]) {
+    for producer in producers {
+        producer.resume(broker.addr);
+        producer.check(&Log::read(&mut broker.client(), producer.shape.topic, producer.shape.partition));
+    }
+    assert_eq!(broker.metric("ringlog_damages_found") + broker.metric("ringlog_partitions_fenced"), 0);
+}
+
+/// The number of batches in the segments under `path`, or `None` if a segment holds anything but intact batches.
+fn segment_batches(path: &Path) -> Option<usize> {
+    if let Ok(entries) = std::fs::read_dir(path) {
+        return entries.map(|entry| segment_batches(&entry.expect("an entry").path())).sum();
+    }
+    if path.extension().is_none_or(|extension| extension != "log") {
+        return Some(0);
+    }
+    let bytes = std::fs::read(path).expect("a segment");
+    let (mut rest, mut batches) = (&bytes[..], 0);
+    while !rest.is_empty() {
+        let (batch, next) = rest.split_at_checked(BatchHeader::peek(rest)?.total_bytes()?)?;
+        rest = crc_matches(batch).then_some(next)?;
+        batches += 1;
+    }
+    Some(batches)
+}
+
+/// Whether the segment files alone hold every acknowledged batch, as `kafka-dump-log` requires.
+fn segments_are_complete(data: &Path, producers: &[Producer]) -> bool {
+    segment_batches(&data.join("topics"))
+        >= Some(producers.iter().map(|producer| producer.acknowledged.len()).sum())
+}
+
+#[test]
+fn a_power_cut_keeps_the_backlog_and_the_flushed_relaxed_records() {
+    let mut rig = Rig::slow(Fault::PowerLoss, WRITE_DELAY_MS);
+    let mut producers = build_backlog(start(&rig.data(), &[]), |broker| {
+        // Relaxed records would still be acknowledged after the cut.
+        broker.signal(Signal::STOP);
+        rig.cut_power();
+        broker.kill();
+    });
+    let broker = start(&rig.after_power_cut(), &[]);
+    let mut relaxed = producers.pop().expect("the relaxed producer");
+    let log = Log::read(&mut broker.client(), "relaxed", 0);
+    assert!(
+        log.len() + FLUSH_MESSAGES > relaxed.acknowledged.len(),
+        "{} of {}",
+        log.len(),
+        relaxed.acknowledged.len()
+    );
+    relaxed.acknowledged = (0..log.len() as i64).collect();
+    relaxed.check(&log);
+    assert_nothing_lost(&broker, &mut producers);
+    broker.stop();
+}
+
+#[test]
+fn kills_during_the_backfill_and_a_power_cut_after_it_lose_nothing() {
+    let mut rig = Rig::slow(Fault::PowerLoss, WRITE_DELAY_MS);
+    let mut producers = build_backlog(start(&rig.data(), &[]), Process::kill);
+    for step in ["after write log", "after remove map"] {
+        crash_at(&rig.data(), step);
+    }
+    let broker = start(&rig.data(), &[]);
+    assert_nothing_lost(&broker, &mut producers);
+    until_within(PATIENCE, "the idle broker copies its backlog", || backlog_bytes(&broker) == 0);
+    rig.cut_power();
+    broker.kill();
+    assert_nothing_lost(&start(&rig.after_power_cut(), &[]), &mut producers[..PARTITIONS as usize]);
+}
+
+#[test]
+fn the_backlog_outlives_a_failed_journal() {
+    let rig = Rig::slow(Fault::Errors, WRITE_DELAY_MS);
+    let mut producers = build_backlog(start(&rig.data(), &[]), |broker| {
+        rig.fail_writes(true);
+        until_within(PATIENCE, "the journal fails", || broker.metric("ringlog_journals_failed") > 0);
+        rig.fail_writes(false);
+        until_within(PATIENCE, "the core is online", || broker.metric("ringlog_offline") == 0);
+        broker.kill();
+    });
+    assert_nothing_lost(&start(&rig.data(), &[]), &mut producers[..PARTITIONS as usize]);
+}
+
+#[test]
+fn a_clean_stop_completes_the_segments() {
+    let mut rig = Rig::slow(Fault::PowerLoss, WRITE_DELAY_MS);
+    let producers = build_backlog(start(&rig.data(), &[]), Process::stop);
+    rig.cut_power();
+    let data = rig.after_power_cut();
+    assert!(segments_are_complete(&data, &producers));
+}
+
+#[test]
+fn an_unlimited_backlog_stays_until_the_directory_is_sealed() {
+    let mut rig = Rig::slow(Fault::PowerLoss, WRITE_DELAY_MS);
+    let mut producers = build_backlog(start(&rig.data(), &["journal.backlog_bytes=-1"]), Process::stop);
+    rig.cut_power();
+    let data = rig.after_power_cut();
+    for command in ["verify", "seal"] {
+        assert!(!segments_are_complete(&data, &producers));
+        let output = Command::new(env!("CARGO_BIN_EXE_ringlog")).args(["log", command]).arg(&data).output();
+        assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
+    }
+    assert!(segments_are_complete(&data, &producers));
+    assert_nothing_lost(&start(&data, &[]), &mut producers);
+}
