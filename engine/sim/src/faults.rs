@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use engine::io::{DiskOp, FileName};
 
+use crate::bandwidth::WriteCap;
+
 /// The faults of a machine's disk. Everything is off by default; change it at any time.
 #[derive(Clone, Debug, Default)]
 pub struct Faults {
@@ -45,6 +47,8 @@ pub struct Faults {
     pub flushes_late: Duration,
     /// A read does.
     pub reads_late: Duration,
+    /// Limits the write bandwidth that all cores share.
+    pub write_cap: Option<WriteCap>,
     /// Bytes that all files together may have; `None` is no limit.
     pub capacity: Option<u64>,
     /// Segment files that a shard keeps open at most; `None` is more than any needs.

@@ -162,6 +162,13 @@ impl Write {
     }
 }
 
+/// Whether a write bypasses the page cache.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WriteMode {
+    Direct,
+    Buffered,
+}
+
 /// How a page is damaged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PageCorruption {
@@ -195,6 +202,12 @@ pub(crate) struct Inode {
     damaged: BTreeSet<usize>,
     /// Pages that the disk cannot read.
     unreadable: BTreeSet<usize>,
+    /// The mode of the file's first write, which all later writes must use too.
+    write_mode: Option<WriteMode>,
+    /// Pages with buffered writes since the last flush.
+    dirty: BTreeSet<u64>,
+    /// Whole pages that were neither written nor allocated, and so take no space.
+    holes: BTreeSet<usize>,
 }
 
 pub(crate) type InodeRef = Rc<RefCell<Inode>>;
@@ -206,6 +219,20 @@ impl Inode {
     /// Its length in bytes.
     pub(crate) fn len(&self) -> usize {
         self.seen.len
+    }
+
+    /// The disk space that the file's bytes in this range take.
+    pub(crate) fn allocated_bytes(&self, range: Range<usize>) -> usize {
+        let range = range.start.min(self.len())..range.end.min(self.len());
+        range.len() - self.holes.range(range.start / BLOCK..range.end / BLOCK).count() * BLOCK
+    }
+
+    /// Allocates the first `len` bytes, and extends the file if it is shorter.
+    pub(crate) fn allocate(&mut self, len: usize) {
+        if len > self.len() {
+            self.set_len(len);
+        }
+        self.holes.retain(|page| page * BLOCK >= len);
     }
 
     /// What a read of this range sees.
@@ -224,11 +251,15 @@ impl Inode {
     }
 
     fn change(&mut self, change: Change) {
+        let old_len = self.len();
         apply(&mut self.seen, &change);
+        self.holes.split_off(&(old_len.min(self.len()) / BLOCK));
+        self.holes.extend(old_len.div_ceil(BLOCK)..self.len() / BLOCK);
         if let Change::Write(write) = &change {
             // A sector that could not be read is replaced when it is written.
             for page in write.pages() {
                 self.unreadable.remove(&page);
+                self.holes.remove(&page);
             }
             if write.astray {
                 self.damaged.extend(write.pages());
@@ -236,6 +267,19 @@ impl Inode {
         }
         self.unsure.push((self.next, change));
         self.next += 1;
+    }
+
+    /// Records a write to these pages, and returns the mode of the file's first write.
+    pub(crate) fn begin_write(&mut self, mode: WriteMode, pages: Range<u64>) -> WriteMode {
+        if mode == WriteMode::Buffered {
+            self.dirty.extend(pages);
+        }
+        *self.write_mode.get_or_insert(mode)
+    }
+
+    /// Marks the dirty pages as clean and returns their size.
+    pub(crate) fn take_dirty_bytes(&mut self) -> u64 {
+        (std::mem::take(&mut self.dirty).len() * BLOCK) as u64
     }
 
     /// A write as a read sees it from now on.
@@ -373,6 +417,7 @@ impl Inode {
 
     /// The power goes.
     pub(crate) fn crash(&mut self, luck: WriteSurvival, random: &mut Random, counters: &mut Counters) {
+        self.dirty.clear();
         if self.unsure.is_empty() && !self.forgot {
             return;
         }

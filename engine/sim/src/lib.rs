@@ -7,6 +7,7 @@
 //! | [`universe`] | [`Universe`]: several machines that share a virtual clock |
 //! | [`network`] | [`Net`]: connections between machines, which can be refused, stall or break |
 //! | [`disk`] | [`SimDisk`]: implements `engine::io::Disk` |
+//! | `device`, `bandwidth` | misdirected writes, and the bandwidth cap ([`WriteCap`]) |
 //! | `descriptor`, `in_flight` | tracking of open files and in-flight writes |
 //! | [`node`], [`runtime`] | [`SimNode`]: a complete broker in a world, with Kafka client connections |
 //! | [`start`] | recovers a broker's storage without starting the rest of the broker |
@@ -27,10 +28,12 @@
 //! A run uses no additional threads, no real clock and no randomness other than its seed. The same seed always
 //! produces the same run, including its crashes and lost writes.
 
+mod bandwidth;
 mod clock_model;
 pub mod contract;
 pub mod crowd;
 mod descriptor;
+mod device;
 pub mod disk;
 pub mod faults;
 mod in_flight;
@@ -51,6 +54,7 @@ mod trace;
 pub mod universe;
 pub mod world;
 
+pub use bandwidth::WriteCap;
 pub use disk::SimDisk;
 pub use faults::{Faults, SilentFault};
 pub use inode::PageCorruption;

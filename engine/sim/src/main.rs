@@ -55,6 +55,9 @@ struct Args {
     /// Use relaxed (unflushed) topics and a minimal journal
     #[arg(long, conflicts_with_all = ["rough", "recycled", "frames"])]
     relaxed: bool,
+    /// Defer segment writes in every seed, with large batches and frequent truncations
+    #[arg(long, conflicts_with_all = ["recycled", "relaxed", "frames", "quorum", "cluster", "transactions"])]
+    backlog: bool,
     /// Simulate a complete broker whose clients use the Kafka protocol
     #[arg(long)]
     frames: bool,
@@ -126,6 +129,7 @@ struct Kind {
     rough: bool,
     recycled: bool,
     relaxed: bool,
+    backlog: bool,
     frames: bool,
     quorum: bool,
     cluster: bool,
@@ -153,6 +157,9 @@ impl Kind {
         if self.relaxed {
             return Box::new(Plan::relaxed(seed));
         }
+        if self.backlog {
+            return Box::new(if self.rough { Plan::rough(seed) } else { Plan::of(seed) }.with_backlog());
+        }
         match (self.frames, self.rough) {
             (false, false) => Box::new(Plan::of(seed)),
             (false, true) => Box::new(Plan::rough(seed)),
@@ -167,6 +174,7 @@ impl Kind {
             ("--rough", self.rough),
             ("--recycled", self.recycled),
             ("--relaxed", self.relaxed),
+            ("--backlog", self.backlog),
             ("--frames", self.frames),
             ("--quorum", self.quorum),
             ("--cluster", self.cluster),
@@ -186,12 +194,13 @@ impl Kind {
 
 impl Args {
     fn kind(&self) -> Kind {
-        let Args { rough, recycled, relaxed, frames, quorum, cluster, transactions, plant, .. } = *self;
+        let Args { rough, recycled, relaxed, backlog, frames, quorum, cluster, transactions, plant, .. } =
+            *self;
         let overrides = match self.only {
             true => FeatureOverrides::only(&self.with),
             false => FeatureOverrides { on: self.with.clone(), off: self.without.clone() },
         };
-        Kind { overrides, plant, rough, recycled, relaxed, frames, quorum, cluster, transactions }
+        Kind { overrides, plant, rough, recycled, relaxed, backlog, frames, quorum, cluster, transactions }
     }
 }
 
@@ -201,14 +210,15 @@ fn main() -> ExitCode {
         return one(&args);
     }
     if args.every_step {
-        return every_step(args.seed);
+        return every_step(args.seed, args.backlog);
     }
     many(&args)
 }
 
 /// One load and its recovery, stopped before and after each of their steps.
-fn every_step(seed: u64) -> ExitCode {
-    let (story, failure) = stop_everywhere(seed, |plan| {
+fn every_step(seed: u64, backlog: bool) -> ExitCode {
+    let plan = if backlog { Plan::of(seed).with_backlog() } else { Plan::of(seed) };
+    let (story, failure) = stop_everywhere(&plan, |plan| {
         let outcome = sim::run::run(plan, None, false);
         outcome.failure.map_or(Ok(outcome.story), Err)
     });
@@ -318,6 +328,7 @@ fn many(args: &Args) -> ExitCode {
         Kind { cluster: true, .. } => story.missing_by_cluster(runs),
         Kind { transactions: true, .. } => story.missing_by_transactions(runs),
         Kind { frames: true, rough, .. } => story.missing_by_frames(runs, rough),
+        Kind { backlog: true, .. } => story.missing_by_journal(runs),
         Kind { recycled: true, .. } | Kind { relaxed: true, .. } => Vec::new(),
         Kind { rough, .. } => story.missing(runs, rough),
     };

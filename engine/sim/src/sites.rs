@@ -15,8 +15,13 @@ use crate::random::Random;
 const ON_PPM: u32 = 250_000;
 
 /// One that is on fires this often, in a million.
-#[cfg_attr(not(feature = "buggify"), expect(dead_code, reason = "nothing fires in a build without sites"))]
 const FIRES_PPM: u32 = 250_000;
+
+/// The rate of a site that always fires.
+pub(crate) const ALWAYS: u32 = 1_000_000;
+
+/// Sites whose rates a plan sets, in parts per million.
+pub type SiteRates = Vec<(Site, u32)>;
 
 const SITES: usize = Site::ALL.len();
 
@@ -55,31 +60,24 @@ impl fmt::Display for SiteCounts {
     }
 }
 
-/// The sites of a world: none, unless they are drawn.
-#[derive(Clone, Debug, Default)]
+/// The sites of a world.
+#[derive(Clone, Debug)]
 pub(crate) struct Sites {
-    /// The chance of each that is on, by its number.
-    #[cfg_attr(not(feature = "buggify"), expect(dead_code, reason = "nobody asks in a build without sites"))]
-    on: Vec<Option<Random>>,
+    /// Each site's random stream and rate, by its number.
     #[cfg_attr(not(feature = "buggify"), expect(dead_code, reason = "a build without sites never reads it"))]
-    forced: Option<(Site, bool)>,
+    rates: Vec<(Random, u32)>,
 }
 
 impl Sites {
-    /// Those that a seed turns on.
-    pub(crate) fn draw(seed: u64) -> Sites {
-        // Its own stream: worlds without sites draw the same as ever.
+    /// Enables the `planned` sites and, unless the run is `calm`, a random subset of the others.
+    pub(crate) fn draw(seed: u64, planned: &[(Site, u32)], calm: bool) -> Sites {
         let mut random = Random::new(!seed);
-        let draw = |random: &mut Random| {
-            let chance = random.split();
-            random.chance(ON_PPM).then_some(chance)
+        let draw = |site: &Site| {
+            let stream = random.split();
+            let drawn = if random.chance(ON_PPM) && !calm { FIRES_PPM } else { 0 };
+            (stream, planned.iter().find(|(other, _)| other == site).map_or(drawn, |(_, ppm)| *ppm))
         };
-        Sites { on: Site::ALL.iter().map(|_| draw(&mut random)).collect(), forced: None }
-    }
-
-    /// Makes one site fire always or never.
-    pub(crate) fn force(self, forced: Option<(Site, bool)>) -> Sites {
-        Sites { forced, ..self }
+        Sites { rates: Site::ALL.iter().map(draw).collect() }
     }
 
     /// Lets the sites decide for this thread's engine while `world` runs.
@@ -100,12 +98,8 @@ impl BuggifyGuard {
     fn begin(mut sites: Sites, fired: Rc<RefCell<SiteCounts>>) -> BuggifyGuard {
         engine::base::decide(Some(Box::new(move |site| {
             let number = site as usize;
-            let fires = sites
-                .on
-                .get_mut(number)
-                .and_then(Option::as_mut)
-                .is_some_and(|chance| chance.chance(FIRES_PPM));
-            let fires = sites.forced.filter(|(forced, _)| *forced == site).map_or(fires, |(_, fires)| fires);
+            let (stream, ppm) = &mut sites.rates[number];
+            let fires = stream.chance(*ppm);
             fired.borrow_mut().0[number] += u64::from(fires);
             fires
         })));
@@ -121,8 +115,8 @@ impl Drop for BuggifyGuard {
 }
 
 #[cfg(not(feature = "buggify"))]
-impl Deciding {
-    fn begin(_: Sites, _: Rc<RefCell<Fired>>) -> Deciding {
-        Deciding
+impl BuggifyGuard {
+    fn begin(_: Sites, _: Rc<RefCell<SiteCounts>>) -> BuggifyGuard {
+        BuggifyGuard
     }
 }

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use engine::base::Instant;
 use engine::io::{BLOCK, DirEntry, FileName, Open};
 
+use crate::bandwidth::Throttle;
 use crate::inode::{InFlightWrite, InodeRef, PageCorruption, WriteSurvival};
 use crate::random::Random;
 
@@ -31,6 +32,8 @@ pub struct Counters {
     pub bytes_written: u64,
     /// Of these, bytes that were to go no further than the system's memory.
     pub bytes_written_cached: u64,
+    /// Bytes of dirty pages that flushes and file system syncs wrote from the page cache to the device.
+    pub bytes_written_back: u64,
     /// Syncs of the whole file system, each of which writes what lies there.
     pub syncs_of_all: u64,
     /// Flushes of a file.
@@ -150,6 +153,7 @@ pub(crate) struct Storage {
     unsure: Vec<UnsyncedNameChange>,
     next: u64,
     pub(crate) counters: Counters,
+    pub(crate) throttle: Throttle,
 }
 
 const ROOT: u64 = 0;
@@ -162,6 +166,7 @@ impl Storage {
             unsure: Vec::new(),
             next: 1,
             counters: Counters::default(),
+            throttle: Throttle::default(),
         }
     }
 
@@ -347,6 +352,11 @@ impl Storage {
         })
     }
 
+    /// Marks the dirty pages of all files as clean and returns their size.
+    pub(crate) fn take_dirty_bytes(&self) -> u64 {
+        self.seen_files().map(|(_, inode)| inode.borrow_mut().take_dirty_bytes()).sum()
+    }
+
     /// The files on the platter whose names `pick` accepts.
     pub(crate) fn files(&self, pick: impl Fn(&str) -> bool) -> Vec<(String, InodeRef)> {
         let file = |(name, node): (&String, &Node)| match node {
@@ -386,11 +396,11 @@ impl Storage {
         true
     }
 
-    /// Bytes of all files that have a name.
+    /// The disk space of all files that have a name.
     pub(crate) fn used(&self) -> u64 {
         let len = |node: &Node| match node {
             Node::Dir(_) => 0,
-            Node::File(inode) => inode.borrow().len() as u64,
+            Node::File(inode) => inode.borrow().allocated_bytes(0..usize::MAX) as u64,
         };
         self.seen.values().map(len).sum()
     }

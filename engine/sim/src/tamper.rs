@@ -1,5 +1,7 @@
 //! Changes to a simulated disk that bypass the broker: backups, rollbacks and file corruption.
 
+use std::ops::Range;
+
 use engine::io::{BLOCK, FileName};
 
 use crate::random::Random;
@@ -61,6 +63,13 @@ impl World {
         let mut bytes = file.borrow().as_seen();
         edit(&mut bytes);
         file.borrow_mut().overwrite(bytes);
+    }
+
+    /// Counts pages of a file as corrupt without changing them, because their contents are stored in a corrupt place.
+    pub(crate) fn mark_corrupt(&self, name: &FileName, pages: Range<usize>) {
+        if let Ok(Some(file)) = self.inner.storage.borrow().file(name) {
+            file.borrow_mut().missed(pages.start * BLOCK, pages.len() * BLOCK);
+        }
     }
 
     /// Durably removes a file, or a directory with its contents.

@@ -29,13 +29,14 @@ struct Found {
 }
 
 /// Short searches miss these bugs. `clusters/planted_bugs.rs` has a script that detects each.
-const SCRIPTED: [Bug; 6] = [
+const SCRIPTED: [Bug; 7] = [
     Bug::DenyUnsettled,
     Bug::AcceptStaleIsrChange,
     Bug::AcceptStaleProposal,
     Bug::AcceptStaleResponse,
     Bug::SendUncommittedMetadata,
     Bug::IgnoreReplacedDisk,
+    Bug::DecideBeforeRelaxedFlush,
 ];
 
 /// The features that a cluster bug needs. Enabling only these makes its search short and its seeds cheap.
@@ -86,10 +87,18 @@ fn plan(bug: Bug, seed: u64) -> Box<dyn SimulationPlan> {
     }
     match bug {
         Bug::TruncateDamage | Bug::ReadUnchecked => Box::new(Plan::rough(seed)),
-        Bug::ResurrectRecycled | Bug::TrustFreshBlocks | Bug::SpoilSeam => Box::new(Plan::large(seed)),
+        Bug::ResurrectRecycled | Bug::TrustFreshBlocks => Box::new(Plan::large(seed)),
         Bug::FlushBeforeExtents => Box::new(Plan::recycled(seed)),
         Bug::DropTombstonesEarly => Box::new(Plan::compacted(seed)),
-        Bug::ReuseBeforeSegmentsAreDurable => Box::new(Plan::relaxed(seed)),
+        Bug::MapTruncatedBatches
+        | Bug::ForgetDeferredRanges
+        | Bug::ReleaseRetainedEarly
+        | Bug::BackfillWithoutFlush
+        | Bug::DeferSharedBlock => Box::new(Plan::of(seed).with_backlog()),
+        Bug::ReuseBeforeSegmentsAreDurable
+        | Bug::FlushNewestRelaxedFile
+        | Bug::ChangeLaneUnflushed
+        | Bug::OmitRelaxedMark => Box::new(Plan::relaxed(seed)),
         Bug::TrimTooSoon => Box::new(Plan::tight(seed)),
         Bug::CommitTooEarly
         | Bug::LoseCommits

@@ -10,7 +10,7 @@ use sim::quorum;
 use sim::run::plan::Plan;
 use sim::run::search::{cores, search, stop_everywhere, try_plan};
 use sim::run::story::Story;
-use sim::run::{broker, cluster};
+use sim::run::{broker, cluster, transactions};
 
 /// Seeds of an ordinary run; CI asks for more.
 const SEEDS: u64 = 300;
@@ -106,16 +106,8 @@ fn what_is_intact_stays_on_a_rough_disk_and_what_is_not_is_told() {
 
 #[test]
 fn batches_that_go_straight_to_their_segments_are_there_whatever_the_seed() {
-    // None of their topics is relaxed or compacted.
-    let idle = [
-        "FlushRelaxed",
-        "CleanerPauses",
-        "compactions",
-        "compacted",
-        "keys_ended",
-        "rounds_cut",
-        "swaps_cut",
-    ];
+    // None of their topics is compacted.
+    let idle = ["CleanerPauses", "compactions", "compacted", "keys_ended", "rounds_cut", "swaps_cut"];
     all_hold(seeds() / ROUGH_EVERY, false, Plan::large, &idle);
     // There every file is kept.
     all_hold(seeds() / ROUGH_EVERY, false, Plan::recycled, &[&idle[..], &["KeepSmallFiles"]].concat());
@@ -127,12 +119,41 @@ fn frames_that_nobody_flushes_give_their_place_to_others_only_when_their_segment
     assert!(story.crashes >= runs && story.acknowledged >= 4 * runs, "too little happened: {story}");
 }
 
+/// The searches for the backlog and for transactions run one seed in this many.
+const FOCUSED_EVERY: u64 = 8;
+
+#[test]
+fn deferred_records_survive_crashes_and_disk_faults() {
+    for (flags, plan) in [("--backlog", Plan::of as fn(u64) -> Plan), ("--backlog --rough", Plan::rough)] {
+        let (story, runs) =
+            none_fails(seeds() / FOCUSED_EVERY, flags, |seed| try_plan(&plan(seed).with_backlog()));
+        assert_eq!(story.missing_by_journal(runs), Vec::<String>::new(), "too little happened: {story}");
+    }
+}
+
+#[test]
+fn transactions_survive_crashes_with_a_backlog_and_lane_changes() {
+    let one = |seed| try_plan(&transactions::Plan::of(seed));
+    let (story, runs) = none_fails(seeds() / FOCUSED_EVERY, "--transactions", one);
+    assert_eq!(story.missing_by_transactions(runs), Vec::<String>::new(), "too little happened: {story}");
+}
+
 /// Machines with nothing but compacted topics.
 const COMPACTED_SEEDS: u64 = 100;
 
 #[test]
 fn tombstones_stay_for_their_time_whatever_the_seed() {
-    all_hold(COMPACTED_SEEDS, false, Plan::compacted, &[]);
+    // Compacted topics are never deferred.
+    let idle = [
+        "deferrals",
+        "backlog_reads",
+        "backfills",
+        "backlog_crashes",
+        "maps_rebuilt",
+        "backlogs_full",
+        "copies_skipped",
+    ];
+    all_hold(COMPACTED_SEEDS, false, Plan::compacted, &idle);
 }
 
 /// Loads of an ordinary run that are stopped before and after each step of them that changes the disk, and of the recovery behind them.
@@ -146,7 +167,8 @@ fn a_machine_may_stop_before_and_after_every_step() {
     let mut stops = 0;
     let seeds = (seeds() / SHARDS_PER_SYSTEMATIC_SEED).max(SYSTEMATIC_SEEDS);
     for seed in 0..seeds {
-        let (story, failure) = stop_everywhere(seed, try_plan);
+        let plan = if seed % 2 == 0 { Plan::of(seed) } else { Plan::of(seed).with_backlog() };
+        let (story, failure) = stop_everywhere(&plan, try_plan);
         assert_eq!(failure, None, "seed {seed}");
         stops += story.stops_at_steps;
     }

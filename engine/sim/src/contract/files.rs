@@ -119,9 +119,13 @@ pub(super) async fn the_systems_memory_and_direct_transfers_see_each_other<D: Di
     assert_eq!(cached().await, [1, 2, 3, 4]);
     disk.write(&file, 3 * BLOCK as u64, blocks(disk, 7, 2)).await.unwrap();
     assert_eq!(cached().await, [1, 2, 3, 7, 8]);
-    disk.write_cached(&file, 0, blocks(disk, 20, 2)).await.unwrap();
-    disk.write(&file, BLOCK as u64, blocks(disk, 30, 1)).await.unwrap();
-    disk.flush_each(std::slice::from_ref(&file)).await.unwrap();
-    assert_eq!(firsts(&bytes(disk, &file, 0, 8 * BLOCK).await), [20, 30, 3, 7, 8]);
-    assert_eq!(cached().await, [20, 30, 3, 7, 8]);
+
+    // Direct and buffered writes never share a file, but both kinds of read must see either.
+    let buffered = create(disk, "b").await;
+    disk.write_cached(&buffered, 0, blocks(disk, 20, 3)).await.unwrap();
+    assert_eq!(firsts(&bytes(disk, &buffered, 0, 8 * BLOCK).await), [20, 21, 22]);
+    disk.write_cached(&buffered, BLOCK as u64, blocks(disk, 30, 1)).await.unwrap();
+    assert_eq!(firsts(&disk.read_cached(&buffered, 0, 8 * BLOCK).await.unwrap()), [20, 30, 22]);
+    disk.flush_each(std::slice::from_ref(&buffered)).await.unwrap();
+    assert_eq!(firsts(&bytes(disk, &buffered, 0, 8 * BLOCK).await), [20, 30, 22]);
 }

@@ -5,21 +5,22 @@
 //! | a journal | of frames with another behind them whose flush mark covers them, and which no later file calls unflushed; and what no start reads | those batches and what follows of their partitions, told by every start from then on; no offset is given again |
 //! | a checkpoint | any | the start; or what was written since the older one, told |
 //! | a segment | any | the batches in and around the page, fenced |
-//! | an index | any | nothing |
+//! | a retained journal file | of frames with deferred batches | the same as corruption of those batches in their segments |
+//! | an index or a map | any | nothing |
 //!
 //! The frame that was flushed last is spared: its bytes are all that says so. What a power cut tore of a frame
 //! that was never acknowledged looks the same, and a broker that took it for damage would refuse to go on after
 //! every other power cut.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use engine::base::PartitionKey;
 use engine::io::{BLOCK, FileName};
-use engine::journal::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView};
+use engine::journal::{FileHeader, Lane, file_number};
 use engine::log::CorruptRange;
 
 use super::plan::{CorruptionTarget, Rot};
+use super::stored_journal::{SegmentPages, StoredBacklog, core_dirs, covered_files, frames};
 use crate::random::Random;
 use crate::world::World;
 
@@ -33,6 +34,8 @@ pub(super) struct FaultAtlas {
     suspects: BTreeSet<PartitionKey>,
     journals: u64,
     checkpoints: u64,
+    /// Corrupted journal pages that held deferred records.
+    pub(super) backlog_pages: u64,
 }
 
 /// A page, and whose batches lie in it.
@@ -40,6 +43,14 @@ struct PageLocation {
     file: String,
     page: usize,
     keys: BTreeSet<PartitionKey>,
+    /// The segment pages that are read from the page's frame.
+    deferred: Vec<SegmentPages>,
+}
+
+impl PageLocation {
+    fn new(file: &str, page: usize) -> PageLocation {
+        PageLocation { file: file.to_owned(), page, keys: BTreeSet::new(), deferred: Vec::new() }
+    }
 }
 
 impl FaultAtlas {
@@ -51,20 +62,21 @@ impl FaultAtlas {
             CorruptionTarget::Checkpoint => {
                 any_page(world, &mut random, |name| name.contains("/checkpoint-"))?
             }
-            CorruptionTarget::Segment | CorruptionTarget::Index => {
-                let ends: &[&str] = if rot.part == CorruptionTarget::Segment {
-                    &[".log"]
-                } else {
-                    &[".index", ".timeindex", ".snapshot"]
-                };
-                any_page(world, &mut random, |name| ends.iter().any(|end| name.ends_with(end)))?
-            }
+            CorruptionTarget::Segment => backlog_page(world, &mut random)
+                .filter(|_| random.coin())
+                .or_else(|| any_page(world, &mut random, |name| name.ends_with(".log")))?,
+            CorruptionTarget::Index => any_page(world, &mut random, |name| {
+                name.contains("/map-")
+                    || [".index", ".timeindex", ".snapshot"].iter().any(|end| name.ends_with(end))
+            })?,
         };
         if !world.harm(&place.file, place.page, rot.harm) {
             return None;
         }
         self.journals += u64::from(rot.part == CorruptionTarget::Journal);
         self.checkpoints += u64::from(rot.part == CorruptionTarget::Checkpoint);
+        self.backlog_pages += u64::from(!place.deferred.is_empty());
+        place.deferred.into_iter().for_each(|(segment, pages)| world.mark_corrupt(&segment, pages));
         self.suspects.extend(place.keys);
         Some(format!("page {} of {}", place.page, place.file))
     }
@@ -118,27 +130,41 @@ fn any_page(world: &World, random: &mut Random, pick: impl Fn(&str) -> bool) -> 
     let mut pages = Vec::new();
     for (file, bytes) in world.files(pick) {
         let held = bytes.chunks(BLOCK).enumerate().filter(|(_, page)| page.iter().any(|b| *b != 0));
-        pages.extend(held.map(|(page, _)| (file.clone(), page)));
+        pages.extend(held.map(|(page, _)| PageLocation::new(&file, page)));
     }
-    if pages.is_empty() {
-        return None;
-    }
-    let (file, page) = pages.swap_remove(random.index(pages.len()));
-    Some(PageLocation { file, page, keys: BTreeSet::new() })
+    choose(pages, random)
 }
 
-/// A page of a journal whose loss can be told.
-fn journal_page(world: &World, random: &mut Random) -> Option<PageLocation> {
-    let files = world.files(|name| name.contains("/journal-"));
-    let mut cores: Vec<&str> = files.iter().filter_map(|(name, _)| Some(name.rsplit_once('/')?.0)).collect();
-    cores.dedup();
-    if cores.is_empty() {
-        return None;
+fn choose<T>(mut items: Vec<T>, random: &mut Random) -> Option<T> {
+    (!items.is_empty()).then(|| items.swap_remove(random.index(items.len())))
+}
+
+/// A page of a frame with deferred batches, in a file that recovery does not replay.
+fn backlog_page(world: &World, random: &mut Random) -> Option<PageLocation> {
+    let mut places = Vec::new();
+    for dir in core_dirs(world) {
+        let (backlog, covered) = (StoredBacklog::read(world, &dir), covered_files(world, &dir));
+        for (file, bytes) in world.files(|name| covered.iter().any(|file| file == name)) {
+            for (pages, frame) in frames(&bytes) {
+                let deferred = backlog.pages_in(&frame);
+                let place =
+                    |page| PageLocation { deferred: deferred.clone(), ..PageLocation::new(&file, page) };
+                places.extend(pages.filter(|_| !deferred.is_empty()).map(place));
+            }
+        }
     }
-    let dir = format!("{}/", cores[random.index(cores.len())]);
+    choose(places, random)
+}
+
+/// A page of one journal lane whose loss can be detected.
+fn journal_page(world: &World, random: &mut Random) -> Option<PageLocation> {
+    let dir = choose(core_dirs(world), random)?;
+    let lane_of = |name: &str| file_number(name.strip_prefix(&dir)?).map(Lane::of_file);
+    let lane = lane_of(&choose(world.file_names(|name| lane_of(name).is_some()), random)?);
+    let (files, backlog) = (world.files(|name| lane_of(name) == lane), StoredBacklog::read(world, &dir));
     let (mut framed, mut unread, mut mark, mut headers) = (Vec::new(), Vec::new(), 0, Vec::new());
-    for (file, bytes) in files.iter().filter(|(name, _)| name.starts_with(&dir)) {
-        let place = |page| PageLocation { file: file.clone(), page, keys: BTreeSet::new() };
+    for (file, bytes) in &files {
+        let place = |page| PageLocation::new(file, page);
         let Some(header) = FileHeader::read(bytes) else { continue };
         mark = mark.max(header.first_sequence().saturating_sub(1));
         headers.push(header);
@@ -151,36 +177,16 @@ fn journal_page(world: &World, random: &mut Random) -> Option<PageLocation> {
         for (pages, view) in frames(bytes) {
             mark = mark.max(view.header.flush_mark());
             let keys: BTreeSet<PartitionKey> = view.entries().map(|entry| entry.place.key).collect();
-            framed
-                .extend(pages.map(|page| {
-                    (view.header.sequence(), PageLocation { keys: keys.clone(), ..place(page) })
-                }));
+            let place =
+                |page| PageLocation { keys: keys.clone(), deferred: backlog.pages_in(&view), ..place(page) };
+            framed.extend(pages.map(|page| (view.header.sequence(), place(page))));
         }
     }
     let promised = |sequence| sequence <= mark && !headers.iter().any(|h| h.was_unflushed(sequence));
     let all: BTreeSet<u64> = framed.iter().map(|(sequence, _)| *sequence).collect();
     framed.retain(|(sequence, _)| promised(*sequence) && all.contains(&(sequence + 1)));
     if random.within(0..UNREAD_EVERY) == 0 && !unread.is_empty() || framed.is_empty() {
-        return (!unread.is_empty()).then(|| unread.swap_remove(random.index(unread.len())));
+        return choose(unread, random);
     }
-    let chosen = random.index(framed.len());
-    Some(framed.swap_remove(chosen).1)
-}
-
-/// The frames of a journal file's present use that verify, with their pages.
-fn frames(bytes: &[u8]) -> impl Iterator<Item = (Range<usize>, FrameView<'_>)> {
-    let incarnation = FileHeader::read(bytes).map(|header| header.incarnation());
-    let mut at = FILE_HEADER_BYTES as usize;
-    std::iter::from_fn(move || {
-        while at < bytes.len() {
-            let (begin, rest) = (at, &bytes[at..]);
-            let claimed = FrameHeader::peek(rest).filter(|h| Some(h.incarnation()) == incarnation);
-            let view = claimed.and_then(|h| FrameView::verify(rest, h.incarnation(), h.sequence()).ok());
-            at += view.map_or(BLOCK, |view| view.header.disk_bytes());
-            if let Some(view) = view {
-                return Some((begin / BLOCK..at / BLOCK, view));
-            }
-        }
-        None
-    })
+    choose(framed, random).map(|(_, place)| place)
 }

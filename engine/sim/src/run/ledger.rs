@@ -8,6 +8,7 @@ use engine::io::Disk;
 use engine::record::BatchHeader;
 
 use super::compaction_model::CompactionModel;
+use super::durability::flushed_end;
 
 /// A batch that the engine took and gave a place.
 pub(crate) struct AcceptedBatch {
@@ -19,6 +20,8 @@ pub(crate) struct AcceptedBatch {
     time: i64,
     /// Its acknowledgement left, or a consumer saw it: it may never go away again.
     promised: bool,
+    /// The highest `flush.messages` under which it may have been appended.
+    flush_messages: u64,
 }
 
 /// One partition's truth, over all lives of the machine.
@@ -57,6 +60,8 @@ pub(crate) struct Ledger {
     pub(crate) cuts: u64,
     /// Where it is being cut: it may end there or where it did.
     cutting: Option<i64>,
+    /// The `flush.messages` that applies to the next batch.
+    pub(crate) flush_messages: u64,
 }
 
 impl Ledger {
@@ -67,6 +72,7 @@ impl Ledger {
             retention_ms: retention.1,
             retention,
             fold: CompactionModel::new(settings),
+            flush_messages: settings.flush_messages,
             ..Ledger::default()
         }
     }
@@ -96,8 +102,8 @@ impl Ledger {
         if let Some(fold) = &mut self.fold {
             fold.give(&bytes)?;
         }
-        self.given
-            .insert(base.0, AcceptedBatch { bytes, end: base.0 + records, epoch, time, promised: false });
+        let (end, flush_messages) = (base.0 + records, self.flush_messages);
+        self.given.insert(base.0, AcceptedBatch { bytes, end, epoch, time, promised: false, flush_messages });
         Ok(())
     }
 
@@ -137,9 +143,11 @@ impl Ledger {
         }
     }
 
-    /// A crash that may take what was only written: no promise of a relaxed topic holds.
+    /// Withdraws the promises for batches that `flush.messages` allows a power loss to take.
     pub(crate) fn forgive(&mut self) {
-        self.given.values_mut().for_each(|given| given.promised = false);
+        let promised = self.given.values().filter(|given| given.promised);
+        let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)));
+        self.given.iter_mut().for_each(|(base, given)| given.promised = *base < flushed);
         self.forgiven = true;
     }
 

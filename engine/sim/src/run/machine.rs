@@ -9,6 +9,7 @@ use engine::base::{CoreId, JUMP_MS};
 use engine::shard::Shard;
 
 use super::Outcome;
+use super::backlog::check_limit;
 use super::fault_atlas::FaultAtlas;
 use super::incarnation::MachineIncarnation;
 use super::keep::ActSelection;
@@ -71,7 +72,7 @@ impl Machine {
     fn new(scene: &MachineSetup) -> Machine {
         let world = World::new(scene.world_seed);
         world.drift(scene.drift_ppm);
-        world.faults(|f| f.lie = scene.lie);
+        world.faults(|f| (f.lie, f.write_cap) = (scene.lie, scene.backlog.write_cap));
         Machine {
             world,
             topics: scene.topics.iter().map(|t| Rc::new(Topic::new(t))).collect(),
@@ -116,6 +117,7 @@ impl Machine {
     /// The machine came to a step where it was told to stop.
     fn stopped_by_itself(&mut self, life: MachineIncarnation) -> Result<Option<MachineIncarnation>, String> {
         self.story.stops_at_steps += 1;
+        life.shards.iter().for_each(|shard| self.story.count_journal(&shard.stats(), true));
         self.fall(true);
         drop(life);
         self.start(None)
@@ -204,6 +206,10 @@ impl Machine {
                 topic.alter(&shard, &mut Random::new(*draw));
                 self.story.altered += 1;
             }
+            Act::SetDurability { topic, flush_messages } => {
+                let (shard, topic) = at(topic);
+                topic.set_durability(&shard, *flush_messages);
+            }
             Act::Cut { topic, draw } => self.topics[*topic].order_cut(*draw),
             Act::Housekeep => {
                 for shard in &life.shards {
@@ -262,12 +268,15 @@ impl Machine {
         }
         if crash.end == StopKind::Close {
             for shard in &life.shards {
-                let (shard, now) = (shard.clone(), self.world.now());
-                match self.world.run_until_cut(async move { shard.close(now).await }) {
+                let (closing, now) = (shard.clone(), self.world.now());
+                match self.world.run_until_cut(async move { closing.close(now).await }) {
                     Some(Err(error)) if self.scene.weather == FaultProfile::Fair => {
                         return Err(format!("close: {error}"));
                     }
-                    Some(_) => self.story.closes += 1,
+                    Some(closed) => {
+                        self.story.closes += 1;
+                        check_limit(shard, self.scene.settings.backlog_bytes_max, closed.is_ok())?;
+                    }
                     None => break,
                 }
             }
@@ -278,6 +287,8 @@ impl Machine {
         self.judge()?;
         for shard in &life.shards {
             let stats = shard.stats();
+            self.story.count_journal(&stats, crash.end != StopKind::Close);
+            check_limit(shard, self.scene.settings.backlog_bytes_max, false)?;
             self.story.overlapped += stats.commits_overlapped;
             self.story.extents += stats.extents;
             maintenance::judge(shard, self.scene.weather == FaultProfile::Fair, &mut self.story)?;
@@ -334,6 +345,7 @@ impl Machine {
         self.story.writes_lost = counters.writes_lost;
         self.story.writes_torn = counters.writes_torn;
         self.story.names_lost = counters.names_lost;
+        self.story.backlog_corruptions = self.atlas.backlog_pages;
         self.story.faults = counters.faults;
         self.story.damages += counters.strays + counters.damaged;
         for topic in &self.topics {

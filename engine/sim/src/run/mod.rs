@@ -12,6 +12,9 @@
 //! | [`broker`] | simulation of a complete broker with Kafka clients and consumer groups |
 //! | [`cluster`] | simulation of a replicated cluster |
 //! | [`transactions`] | simulation of transactional producers and `read_committed` consumers |
+//! | `backlog` | backlog limits and forced deferral |
+//! | `stored_journal` | finds frames and deferred ranges on a stopped machine's disk |
+//! | `durability` | changes of `flush.messages`, and the records that a power loss may take |
 //! | `fault_atlas` | injected disk corruption and the data loss that it may cause |
 //! | `maintenance` | checks of a shard's background work |
 //! | [`story`] | coverage counters, which detect runs that exercised too little |
@@ -22,14 +25,17 @@
 //! - Each acknowledged batch is at its offset, unchanged and in order. It has its leader epoch and can be found
 //!   by timestamp.
 //! - No record that a consumer has read is lost, and no offset is reused.
+//! - A power loss takes fewer than `flush.messages` of those records from a relaxed partition.
 //! - Retries of idempotent producers are not duplicated.
 //! - Log start offsets and committed offsets never decrease.
 //! - Corruption may lose data, but the loss is always reported.
 //! - Once faults stop, the machine accepts new records.
 
+mod backlog;
 pub mod broker;
 pub mod cluster;
 mod compaction_model;
+mod durability;
 mod fault_atlas;
 mod incarnation;
 pub mod keep;
@@ -39,6 +45,7 @@ mod maintenance;
 pub mod plan;
 pub mod search;
 pub mod shrink;
+mod stored_journal;
 pub mod story;
 mod topic;
 mod topic_plan;
@@ -46,12 +53,11 @@ pub mod transactions;
 
 use std::time::Duration;
 
-use engine::base::Site;
 use keep::ActSelection;
 use plan::Plan;
 use story::Story;
 
-use crate::sites::Sites;
+use crate::sites::{SiteRates, Sites};
 
 /// One act and the time before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -80,8 +86,8 @@ pub struct Outcome {
 #[must_use]
 pub fn run(plan: &(impl SimulationPlan + ?Sized), keep: Option<&ActSelection>, printed: bool) -> Outcome {
     let calm = keep.is_some_and(|keep| keep.calm);
-    let sites = if calm { Sites::default() } else { Sites::draw(plan.world_seed()) };
-    let (mut outcome, fired) = sites.force(plan.forced_site()).run(|| plan.carry_out(keep, printed));
+    let sites = Sites::draw(plan.world_seed(), &plan.site_rates(), calm);
+    let (mut outcome, fired) = sites.run(|| plan.carry_out(keep, printed));
     outcome.story.fired = fired;
     outcome
 }
@@ -97,9 +103,9 @@ pub trait SimulationPlan {
     /// Whether the machine crashes with this act.
     fn is_crash(&self, act: usize) -> bool;
 
-    /// A site that the plan decides instead of chance, and whether it always or never fires.
-    fn forced_site(&self) -> Option<(Site, bool)> {
-        None
+    /// The sites whose rates the plan sets instead of chance.
+    fn site_rates(&self) -> SiteRates {
+        Vec::new()
     }
 
     /// Runs it; see [`run`].
@@ -117,6 +123,10 @@ impl SimulationPlan for Plan {
 
     fn is_crash(&self, act: usize) -> bool {
         self.ops.get(act).is_some_and(|op| matches!(op.act, plan::Act::Crash(_)))
+    }
+
+    fn site_rates(&self) -> SiteRates {
+        self.scene.backlog.site_rates.clone()
     }
 
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {

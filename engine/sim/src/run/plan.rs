@@ -7,6 +7,8 @@ use engine::io::{BLOCK, DiskOp};
 use engine::shard::ShardSettings;
 
 use super::Op;
+use super::backlog::BacklogPlan;
+use super::durability::{draw_flush_messages, insert_changes};
 use super::machine::{BEAT, BEATS_PER_ROUND};
 use super::topic_plan::TopicPlan;
 use crate::faults::{Buggify, SilentFault, StepSide};
@@ -24,6 +26,9 @@ const TIGHT_BYTES: u64 = 64 * 1024;
 
 /// Segments and journal files where batches are large.
 const LARGE_BYTES: u64 = 1 << 20;
+
+/// The minimum segment size in runs that concentrate on the backlog.
+const BACKLOG_SEGMENT_BYTES: u32 = 32 * 1024;
 
 /// Acts of a run that is stopped at every step.
 const SYSTEMATIC_ACTS: usize = 24;
@@ -68,6 +73,7 @@ pub struct MachineSetup {
     pub(super) settings: ShardSettings,
     pub(super) cleaner: CleanerSettings,
     pub(super) topics: Vec<TopicPlan>,
+    pub(super) backlog: BacklogPlan,
     pub(super) weather: FaultProfile,
     pub(super) buggify: Buggify,
     /// What its disk says that it does, and does not.
@@ -147,6 +153,8 @@ pub enum Act {
     Delete { topic: usize, at_ppm: u64 },
     /// An operator changes when what is old goes, by this draw.
     Alter { topic: usize, draw: u64 },
+    /// An operator changes `flush.messages`.
+    SetDurability { topic: usize, flush_messages: u64 },
     /// The log ends earlier, on the word of a new leader, at a place by this draw.
     Cut { topic: usize, draw: u64 },
     /// Retention is applied.
@@ -246,6 +254,28 @@ impl Plan {
         plan
     }
 
+    /// Makes most records go through the backlog: batches span blocks but are no extents, and topics start durable.
+    /// Truncations and changes of the cleanup policy are more frequent.
+    #[must_use]
+    pub fn with_backlog(mut self) -> Plan {
+        let scene = &mut self.scene;
+        let random = &mut Random::new(scene.world_seed).split();
+        scene.backlog = BacklogPlan::enabled(random);
+        (scene.settings.extent_bytes_min, scene.settings.extent_bytes_min_reused) = (usize::MAX, usize::MAX);
+        for topic in &mut scene.topics {
+            topic.extents = true;
+            let settings = &mut topic.hosted.settings;
+            (settings.flush_messages, settings.segment_bytes) =
+                (1, settings.segment_bytes.max(BACKLOG_SEGMENT_BYTES));
+        }
+        let topics = scene.topics.len();
+        insert_changes(&mut self.ops, random, |random| match (random.index(topics), random.bits()) {
+            (topic, draw) if scene.topics[topic].keys.is_some() => Act::Alter { topic, draw },
+            (topic, draw) => Act::Cut { topic, draw },
+        });
+        self
+    }
+
     /// The same on a disk that lies.
     #[must_use]
     pub fn lied_to(mut self, lie: SilentFault) -> Plan {
@@ -253,11 +283,11 @@ impl Plan {
         self
     }
 
-    /// The first acts of a seed, without its crashes, on a machine that loses its power at one step: of the load, or
+    /// The first acts of this plan, without its crashes, on a machine that loses its power at one step: of the load, or
     /// of the `recovery` behind it.
     #[must_use]
-    pub fn stopped_at(seed: u64, step: u64, side: StepSide, recovery: bool) -> Plan {
-        let mut plan = Plan::of(seed);
+    pub fn stopped_at(&self, step: u64, side: StepSide, recovery: bool) -> Plan {
+        let (mut plan, seed) = (self.clone(), self.scene.world_seed);
         plan.ops.retain(|op| !matches!(op.act, Act::Crash(_) | Act::Wait { .. }));
         plan.ops.truncate(SYSTEMATIC_ACTS);
         if recovery {
@@ -299,7 +329,20 @@ impl Plan {
             let after = Duration::from_micros(random.within(0..4_000));
             ops.push(Op { after, act: Act::Crash(Crash::draw(scene.weather, &mut random)) });
         }
-        Plan { scene, ops }
+        let mut plan = Plan { scene, ops };
+        plan.scene.backlog = BacklogPlan::draw(&mut random);
+        if random.coin() {
+            plan.change_durability(&mut random);
+        }
+        plan
+    }
+
+    fn change_durability(&mut self, random: &mut Random) {
+        let topics = self.scene.topics.len();
+        insert_changes(&mut self.ops, random, |random| Act::SetDurability {
+            topic: random.index(topics),
+            flush_messages: draw_flush_messages(random),
+        });
     }
 }
 
@@ -347,6 +390,7 @@ impl MachineSetup {
             settings,
             cleaner,
             topics,
+            backlog: BacklogPlan::default(),
             weather,
             buggify,
             lie: None,

@@ -56,15 +56,15 @@ pub fn search(
     result.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Runs the first acts of a seed, and the recovery behind them, as often as they have steps that change the disk:
+/// Runs the first acts of a plan, and the recovery behind them, as often as they have steps that change the disk:
 /// each run stops before or after another one. The sum of the stories, and what was wrong first.
-pub fn stop_everywhere(seed: u64, one: impl Fn(&Plan) -> Result<Story, String>) -> (Story, Option<String>) {
+pub fn stop_everywhere(plan: &Plan, one: impl Fn(&Plan) -> Result<Story, String>) -> (Story, Option<String>) {
     let mut all = Story::default();
     for (recovery, side) in
         [false, true].into_iter().flat_map(|r| [(r, StepSide::Before), (r, StepSide::After)])
     {
         for step in 1.. {
-            match one(&Plan::stopped_at(seed, step, side, recovery)) {
+            match one(&plan.stopped_at(step, side, recovery)) {
                 Ok(story) if story.stops_at_steps == 0 => break,
                 Ok(story) => all.add(&story),
                 Err(error) => {

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use engine::base::Site;
+use engine::shard::ShardStats;
 
 use crate::sites::SiteCounts;
 
@@ -159,7 +160,40 @@ story! {
     rollbacks,
     /// Disks that were filled up.
     disks_filled,
+    /// Shard lifetimes in which a segment write was deferred.
+    deferrals,
+    /// Shard lifetimes in which deferred records were read from journal files.
+    backlog_reads,
+    /// Shard lifetimes in which deferred records were copied to segments.
+    backfills,
+    /// Shard lifetimes in which deferred records were deleted without being copied.
+    copies_skipped,
+    /// Shard lifetimes in which the backlog reached its limit.
+    backlogs_full,
+    /// Maps that were rebuilt from journal frames.
+    maps_rebuilt,
+    /// Shards that crashed with a backlog.
+    backlog_crashes,
+    /// Corrupted journal pages that held deferred records.
+    backlog_corruptions,
+    /// Partitions that changed their journal lane.
+    lane_changes,
+    /// Shards that crashed after using both lanes.
+    two_lane_crashes,
 }
+
+/// What every mode with partitions must do with the backlog and the lanes, and the number of runs that may take.
+const BY_JOURNAL: [(&str, u64); 9] = [
+    ("deferrals", 16),
+    ("backlog_reads", 16),
+    ("backfills", 16),
+    ("backlog_crashes", 16),
+    ("lane_changes", 16),
+    ("two_lane_crashes", 32),
+    ("maps_rebuilt", 32),
+    ("backlogs_full", 50),
+    ("copies_skipped", 100),
+];
 
 /// What only worlds do whose clients send frames: topics come and go, and there are groups.
 const BY_FRAMES: [&str; 11] = [
@@ -221,7 +255,8 @@ const TOO_BY_TRANSACTIONS: [&str; 5] = ["crashes", "acknowledged", "read", "cuts
 const BY_FRAMES_ROUGH: [&str; 1] = ["commits_settled"];
 
 /// What any machine meets on a disk that fails, and on no other.
-const ROUGH: [&str; 5] = ["faults", "starts_failed", "damages", "damages_told", "fenced"];
+const ROUGH: [&str; 6] =
+    ["faults", "starts_failed", "damages", "damages_told", "fenced", "backlog_corruptions"];
 
 /// Rare ways of groups, and of the metadata.
 const SITES_BY_FRAMES: [Site; 3] = [Site::TimerLate, Site::ForgetEntries, Site::MetadataLogFull];
@@ -252,11 +287,33 @@ const EXPECTED_WITHIN: u64 = 400;
 const EXPECTED_WITHIN_BY_FRAMES: u64 = 40;
 
 impl Story {
+    /// Counts a shard's use of the backlog and the lanes, at the end of its lifetime.
+    pub(super) fn count_journal(&mut self, stats: &ShardStats, crashes: bool) {
+        self.deferrals += u64::from(stats.backlog_bytes_deferred > 0);
+        self.backlog_reads += u64::from(stats.backlog_bytes_read > 0);
+        self.backfills += u64::from(stats.backlog_bytes_backfilled > 0);
+        self.copies_skipped += u64::from(stats.backlog_bytes_skipped > 0);
+        self.backlogs_full += u64::from(stats.backlog_limit_hits > 0);
+        self.maps_rebuilt += stats.backlog_maps_rebuilt;
+        self.backlog_crashes += u64::from(crashes && stats.backlog_bytes > 0);
+        self.lane_changes += stats.lane_changes;
+        self.two_lane_crashes += u64::from(crashes && (1..stats.commits).contains(&stats.relaxed_commits));
+    }
+
+    /// The uses of the backlog and the lanes that were too rare for this many runs.
+    #[must_use]
+    pub fn missing_by_journal(&self, runs: u64) -> Vec<String> {
+        let is_rare = |&(name, count): &(&str, u64)| {
+            BY_JOURNAL.iter().any(|&(expected, every)| name == expected && count < runs / every)
+        };
+        self.counts().into_iter().filter(is_rare).map(|(name, _)| name.to_owned()).collect()
+    }
+
     /// What should have happened in this many runs, in rough weather or fair, and did not. Nobody proves anything by
     /// idle runs.
     #[must_use]
     pub fn missing(&self, runs: u64, rough: bool) -> Vec<String> {
-        let mut missing = Vec::new();
+        let mut missing = self.missing_by_journal(runs);
         if self.crashes < runs {
             missing.push("crashes".to_owned());
         }
@@ -300,7 +357,8 @@ impl Story {
             _ => 0,
         };
         let idle = self.counts().into_iter().filter(|(name, n)| *n < expected(name));
-        let mut missing: Vec<String> = idle.map(|(name, _)| name.to_owned()).collect();
+        let mut missing: Vec<String> =
+            idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect();
         if runs >= EXPECTED_WITHIN_BY_FRAMES {
             let never = self.fired.never().into_iter().filter(|site| SITES_BY_FRAMES.contains(site));
             missing.extend(never.map(|site| format!("{site:?}")));
@@ -321,7 +379,7 @@ impl Story {
     pub fn missing_by_transactions(&self, runs: u64) -> Vec<String> {
         let is_expected = |name: &str| BY_TRANSACTIONS.contains(&name) || TOO_BY_TRANSACTIONS.contains(&name);
         let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < runs / 2);
-        idle.map(|(name, _)| name.to_owned()).collect()
+        idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect()
     }
 
     /// The same of runs of whole clusters.
@@ -334,7 +392,7 @@ impl Story {
         };
         let least = |name: &str| if is_rare(name) { runs / 8 } else { runs / 2 };
         let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < least(name));
-        idle.map(|(name, _)| name.to_owned()).collect()
+        idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect()
     }
 }
 

@@ -71,6 +71,8 @@ pub(super) struct Topic {
     /// Reads that met a fenced range.
     pub(super) fenced: Cell<u64>,
     producer: Option<ProducerId>,
+    /// Whether the topic has been relaxed at any time.
+    was_relaxed: Cell<bool>,
     big: bool,
     /// How many keys its records have, if they have keys: those of a compacted topic.
     keys: Option<u64>,
@@ -98,6 +100,7 @@ impl Topic {
             given_up: Cell::new(false),
             fenced: Cell::new(0),
             producer: plan.producer,
+            was_relaxed: Cell::new(settings.is_relaxed()),
             big: plan.big,
             keys: plan.keys,
             value_bytes_max: if plan.extents {
@@ -129,8 +132,15 @@ impl Topic {
         self.hosted.borrow().key
     }
 
-    fn is_relaxed(&self) -> bool {
-        self.hosted.borrow().settings.is_relaxed()
+    /// Changes `flush.messages`. A topic with an idempotent producer stays durable, because its model loses no sequences.
+    pub(super) fn set_durability(&self, shard: &Shard<SimDisk>, flush_messages: u64) {
+        if self.producer.is_some() {
+            return;
+        }
+        self.hosted.borrow_mut().settings.flush_messages = flush_messages;
+        self.ledger.borrow_mut().flush_messages = flush_messages;
+        self.was_relaxed.set(self.was_relaxed.get() || flush_messages > 1);
+        shard.update(self.key(), self.hosted.borrow().settings.clone());
     }
 
     /// What a crash means to the clients: an idempotent one will send again what was not answered,
@@ -141,7 +151,7 @@ impl Topic {
             self.unanswered.borrow_mut().clear();
         }
         self.ledger.borrow_mut().begin_life();
-        if power && self.is_relaxed() {
+        if power && self.was_relaxed.get() {
             self.ledger.borrow_mut().forgive();
             self.hosted.borrow_mut().leader_epoch.0 += 1;
         }

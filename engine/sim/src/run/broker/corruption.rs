@@ -52,6 +52,11 @@ impl InjectedCorruption {
         self.atlas.borrow().has_any()
     }
 
+    /// The number of corrupted journal pages that held deferred records.
+    pub(super) fn backlog_pages(&self) -> u64 {
+        self.atlas.borrow().backlog_pages
+    }
+
     pub(super) fn tell(&self) {
         self.told.set(self.told.get() + 1);
     }

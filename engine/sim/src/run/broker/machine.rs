@@ -21,6 +21,7 @@ use super::topics::Topics;
 use crate::faults::{Buggify, CrashPoint};
 use crate::node::{SimNode, setup};
 use crate::random::Random;
+use crate::run::backlog::check_limit;
 use crate::run::keep::ActSelection;
 use crate::run::plan::{self as disk, Crash, FaultProfile, StopKind};
 use crate::run::story::Story;
@@ -69,6 +70,8 @@ pub(super) struct Machine {
     cores: u16,
     /// The last broker did not stop cleanly.
     is_unclean: bool,
+    /// The backlog limit of the last start.
+    backlog_limit: Option<u64>,
     errors: disk::Act,
     damage: Rc<InjectedCorruption>,
     topics: Rc<Topics>,
@@ -104,15 +107,18 @@ pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Ou
 
 impl Machine {
     fn new(scene: BrokerSetup) -> Machine {
+        let world = World::new(scene.world_seed);
+        world.faults(|f| f.write_cap = scene.backlog.write_cap);
         Machine {
-            world: World::new(scene.world_seed),
+            world,
             cores: scene.cores,
             commits: Rc::new(RefCell::new(Commits::new(scene.offsets_retention()))),
+            topics: Rc::new(Topics::new(scene.changes_durability)),
             scene,
             is_unclean: false,
+            backlog_limit: None,
             errors: NO_ERRORS,
             damage: Rc::default(),
-            topics: Rc::default(),
             producers: (0..PRODUCERS).map(|number| Rc::new(Producer::new(number))).collect(),
             crew: Rc::new(GroupClients::new()),
             verdict: Verdict::default(),
@@ -207,6 +213,9 @@ impl Machine {
             }
             Act::Consume { draw } => clients.run(consumer::consume(clients.clone(), topics(), *draw)),
             Act::Change { topic, draw } => clients.run(topics().change(clients.clone(), *topic, *draw)),
+            Act::SetDurability { flush_messages } => {
+                clients.run(topics().switch(clients.clone(), *flush_messages))
+            }
             Act::DeleteRecords { draw } => {
                 clients.run(consumer::delete_records(clients.clone(), topics(), *draw));
             }
@@ -283,6 +292,8 @@ impl Machine {
         self.story.requests += life.clients.sent.get();
         for core in &life.clients.node.cores {
             maintenance::judge(&core.shard, self.scene.weather == FaultProfile::Fair, &mut self.story)?;
+            check_limit(&core.shard, self.backlog_limit, is_closed)?;
+            self.story.count_journal(&core.shard.stats(), !is_closed);
             self.story.moved_live += core.counters.partitions_moved.get();
         }
         self.down(crash.end != StopKind::Kill, is_closed);
@@ -378,6 +389,7 @@ impl Machine {
     fn boot(&mut self) -> Option<Result<SimNode, String>> {
         // Who is refused memory in a start would wait for ever.
         self.world.faults(|f| f.buggify = Buggify { refuse_memory: false, ..self.scene.buggify });
+        self.backlog_limit = self.scene.backlog.draw_limit(&self.world);
         let (world, setup) = (self.world.clone(), self.setup());
         // Something keeps the clock of a `SimNode` right.
         self.story.holds_recalled += u64::from(self.world.begin_life(true));
@@ -399,6 +411,7 @@ impl Machine {
         sizes.journal_bytes = self.scene.journal_bytes;
         sizes.journal_bytes_first = self.scene.journal_bytes_first;
         sizes.journal_files = self.scene.journal_files;
+        setup.settings.backlog_bytes_max = self.backlog_limit;
         setup.unclean = self.is_unclean;
         setup
     }
@@ -411,6 +424,7 @@ impl Machine {
         self.story.faults = counters.faults;
         self.story.damages = counters.strays + counters.damaged;
         self.story.damages_told = self.damage.told.get();
+        self.story.backlog_corruptions = self.damage.backlog_pages();
         self.story.fenced = self.damage.fenced.get();
         self.story.commits = self.commits.borrow().acknowledged;
         self.story.commits_ended = self.commits.borrow().ended;

@@ -35,6 +35,7 @@ mod topics;
 
 use super::keep::ActSelection;
 use super::{Outcome, SimulationPlan};
+use crate::sites::SiteRates;
 
 impl SimulationPlan for plan::Plan {
     fn world_seed(&self) -> u64 {
@@ -47,6 +48,10 @@ impl SimulationPlan for plan::Plan {
 
     fn is_crash(&self, act: usize) -> bool {
         self.ops.get(act).is_some_and(|op| matches!(op.act, plan::Act::Crash(_)))
+    }
+
+    fn site_rates(&self) -> SiteRates {
+        self.scene.backlog.site_rates.clone()
     }
 
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {

@@ -7,6 +7,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::iter::once;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use wire::{ErrorCode, List, Message, Reader, fetch, list_offsets};
 
 use super::clients::Clients;
 use crate::node::Connection;
+use crate::run::durability::flushed_end;
 use crate::run::ledger::Ledger;
 use crate::run::topic::CheckResult;
 
@@ -44,6 +46,8 @@ struct SentBatch {
     records: i64,
     time: i64,
     base: Option<i64>,
+    /// The highest `flush.messages` under which it may be appended.
+    flush_messages: u64,
 }
 
 /// A partition's truth, over all lives of the broker.
@@ -52,8 +56,12 @@ pub(super) struct Partition {
     pub(super) name: String,
     /// Of its topic.
     pub(super) presence: Rc<Cell<Presence>>,
-    /// It may lose with its power what was acknowledged.
-    pub(super) is_relaxed: bool,
+    /// Its topic was created as relaxed. Only such topics change their durability.
+    pub(super) may_be_relaxed: bool,
+    /// The highest `flush.messages` that may be in effect.
+    flush_messages: Cell<u64>,
+    /// Acknowledged records below this offset must survive a power loss.
+    flushed_end: Cell<i64>,
     pub(super) ledger: RefCell<Ledger>,
     sent: RefCell<BTreeMap<Vec<u8>, SentBatch>>,
     /// Acknowledged behind the ledger's end: how many records, by their first offset.
@@ -83,7 +91,9 @@ impl Partition {
             key,
             name: name.to_owned(),
             presence,
-            is_relaxed: settings.is_relaxed(),
+            may_be_relaxed: settings.is_relaxed(),
+            flush_messages: Cell::new(settings.flush_messages),
+            flushed_end: Cell::new(0),
             ledger: RefCell::new(Ledger::new(settings)),
             sent: RefCell::default(),
             ahead: RefCell::default(),
@@ -118,9 +128,17 @@ impl Partition {
         self.ahead.borrow_mut().retain(|at, _| *at >= end);
     }
 
+    /// Sets the highest `flush.messages` that may be in effect. Batches in flight may get the old or the new value.
+    pub(super) fn set_flush_messages(&self, flush_messages: u64) {
+        self.flush_messages.set(flush_messages);
+        for sent in self.sent.borrow_mut().values_mut().filter(|sent| sent.base.is_none()) {
+            sent.flush_messages = sent.flush_messages.max(flush_messages);
+        }
+    }
+
     /// Somebody will send this batch.
     pub(super) fn send(&self, batch: &[u8], records: i64, time: i64) {
-        let sent = SentBatch { records, time, base: None };
+        let sent = SentBatch { records, time, base: None, flush_messages: self.flush_messages.get() };
         self.sent.borrow_mut().insert(batch[KEPT_FROM..].to_vec(), sent);
     }
 
@@ -146,6 +164,7 @@ impl Partition {
             return Err(self.told(&format!("a batch is acknowledged at {base}, where another was read")));
         }
         let end = base + sent.records;
+        self.flushed_end.update(|flushed| flushed.max(flushed_end(once((end, sent.flush_messages)))));
         let mut ahead = self.ahead.borrow_mut();
         let before = ahead.range(..end).next_back().filter(|(at, n)| **at != base && *at + *n > base);
         if let Some((at, _)) = before {
@@ -193,6 +212,7 @@ impl Partition {
         if let Some(other) = sent.base.replace(base.0).filter(|other| *other != base.0) {
             return Err(self.told(&format!("a batch that stands at {other} is read at {base}")));
         }
+        ledger.flush_messages = sent.flush_messages;
         ledger.give(base, sent.records, batch.to_vec(), epoch, sent.time).map_err(|e| self.told(&e))?;
         let mut ahead = self.ahead.borrow_mut();
         ahead.remove(&base.0);
@@ -209,9 +229,9 @@ impl Partition {
     pub(super) fn stopped(&self, power: bool) {
         let mut ledger = self.ledger.borrow_mut();
         ledger.begin_life();
-        if power && self.is_relaxed {
+        if power && self.may_be_relaxed {
             ledger.forgive();
-            self.ahead.borrow_mut().clear();
+            self.ahead.borrow_mut().retain(|base, _| *base < self.flushed_end.get());
         }
     }
 

@@ -7,6 +7,8 @@ use super::topics::{LASTING, PASSING};
 use crate::faults::Buggify;
 use crate::random::Random;
 use crate::run::Op;
+use crate::run::backlog::BacklogPlan;
+use crate::run::durability::{draw_flush_messages, insert_changes};
 use crate::run::plan::{self, Crash, FaultProfile, JUMP_MS_MAX};
 
 /// Producers, of four kinds.
@@ -44,6 +46,9 @@ pub struct BrokerSetup {
     pub(super) delete_retention_ms: u64,
     /// Memory for the keys of a compaction, of each core, bytes.
     pub(super) dedupe_bytes: u64,
+    /// Whether the plan has [`Act::SetDurability`].
+    pub(super) changes_durability: bool,
+    pub(super) backlog: BacklogPlan,
     pub(super) weather: FaultProfile,
     pub(super) buggify: Buggify,
 }
@@ -58,6 +63,8 @@ pub enum Act {
     Consume { draw: u64 },
     /// A topic is created, altered, grown or deleted.
     Change { topic: usize, draw: u64 },
+    /// An operator changes `flush.messages` of a lasting topic.
+    SetDurability { flush_messages: u64 },
     /// A client deletes records.
     DeleteRecords { draw: u64 },
     /// A consumer commits.
@@ -141,6 +148,11 @@ impl Plan {
             let act = Act::Move { draw: moves.bits() };
             ops.insert(moves.index(ops.len()), Op { after: Duration::ZERO, act });
         }
+        if scene.changes_durability {
+            insert_changes(&mut ops, &mut random, |random| Act::SetDurability {
+                flush_messages: draw_flush_messages(random),
+            });
+        }
         Plan { scene, ops }
     }
 }
@@ -175,6 +187,8 @@ impl BrokerSetup {
             dedupe_bytes: [72, 512, 1 << 20][random.index(3)],
             weather: if rough { weather } else { FaultProfile::Fair },
             buggify: Buggify::draw(random),
+            changes_durability: random.coin(),
+            backlog: BacklogPlan::draw(random),
         }
     }
 }

@@ -120,7 +120,7 @@ impl Producer {
     fn make(&self, clients: &Clients, topics: &Topics, random: &mut Random) {
         for partition in topics.draw(random, PLACES_MAX) {
             // One that loses its sequences with the power cannot tell what is known.
-            if partition.is_relaxed && self.is_idempotent {
+            if partition.may_be_relaxed && self.is_idempotent {
                 continue;
             }
             for _ in 0..random.within(1..4) {

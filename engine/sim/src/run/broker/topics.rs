@@ -19,11 +19,16 @@ use super::clients::Clients;
 use super::partition::{Partition, Presence};
 use crate::node::Connection;
 use crate::random::Random;
+use crate::run::durability::draw_flush_messages;
 use crate::run::topic::CheckResult;
 
 /// Topics that groups read: they stay.
 pub(super) const LASTING: usize = 3;
 const LASTING_PARTITIONS: i32 = 2;
+
+/// The lasting topic that changes its durability in some runs, and its initial `flush.messages` in those runs.
+const SWITCHING: usize = LASTING - 1;
+const SWITCHING_FLUSH_MESSAGES: u64 = 20;
 
 /// Names of topics that come and go.
 pub(super) const PASSING: usize = 3;
@@ -46,11 +51,22 @@ pub(super) fn topic_name(topic: usize) -> String {
     format!("topic-{topic}")
 }
 
+/// Draws a topic setting that does not affect the model, with a value.
+fn draw_setting(random: &mut Random) -> (&'static str, u64) {
+    match random.within(0..3) {
+        0 => ("segment.ms", random.within(1..1_000)),
+        1 => ("index.interval.bytes", random.within(0..INDEX_INTERVAL_BYTES_MAX)),
+        _ => ("segment.index.bytes", random.within(4..10_000)),
+    }
+}
+
 pub(super) struct Topic {
     pub(super) name: String,
     id: TopicId,
     presence: Rc<Cell<Presence>>,
     settings: TopicSettings,
+    /// The highest `flush.messages` that may be in effect.
+    flush_messages: Cell<u64>,
     partitions: RefCell<Vec<Rc<Partition>>>,
     /// It was asked to grow to so many.
     grown_max: Cell<i32>,
@@ -70,6 +86,10 @@ pub(super) struct Topics {
     wanted: RefCell<BTreeMap<String, UnconfirmedTopic>>,
     /// Names that somebody is at work on, or of which nobody knows before the next start.
     taken: [Cell<bool>; PASSING],
+    /// Whether [`SWITCHING`] changes its durability in this run.
+    changes_durability: bool,
+    /// Such a change is in flight, or its outcome is unknown until the next start.
+    is_switching: Cell<bool>,
     pub(super) created: Cell<u64>,
     pub(super) altered: Cell<u64>,
     pub(super) grown: Cell<u64>,
@@ -84,11 +104,17 @@ impl Topic {
             id: TopicId(id),
             presence: Rc::new(Cell::new(Presence::There)),
             settings,
+            flush_messages: Cell::new(wanted.flush_messages),
             partitions: RefCell::default(),
             grown_max: Cell::new(wanted.partitions),
         };
         topic.grow(wanted.partitions);
         topic
+    }
+
+    fn set_flush_messages(&self, flush_messages: u64) {
+        self.flush_messages.set(flush_messages);
+        self.partitions.borrow().iter().for_each(|partition| partition.set_flush_messages(flush_messages));
     }
 
     fn count(&self) -> i32 {
@@ -100,12 +126,17 @@ impl Topic {
         for index in partitions.len() as i32..count {
             let key = PartitionKey { topic: self.id, index };
             let one = Partition::new(key, &self.name, self.presence.clone(), &self.settings);
+            one.set_flush_messages(self.flush_messages.get());
             partitions.push(Rc::new(one));
         }
     }
 }
 
 impl Topics {
+    pub(super) fn new(changes_durability: bool) -> Topics {
+        Topics { changes_durability, ..Topics::default() }
+    }
+
     /// Partitions of topics that nobody deletes now.
     pub(super) fn there(&self) -> Vec<Rc<Partition>> {
         let list = self.list.borrow();
@@ -144,11 +175,13 @@ impl Topics {
     /// Creates the topics that stay, where they are not there yet.
     pub(super) async fn create_lasting(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         for name in (0..LASTING).map(topic_name) {
+            let switches = self.changes_durability && name == topic_name(SWITCHING);
+            let flush_messages = if switches { SWITCHING_FLUSH_MESSAGES } else { 1 };
             for _ in 0..AGAIN_MAX {
                 if self.find(&name).is_some() {
                     break;
                 }
-                let wanted = UnconfirmedTopic { partitions: LASTING_PARTITIONS, flush_messages: 1 };
+                let wanted = UnconfirmedTopic { partitions: LASTING_PARTITIONS, flush_messages };
                 if !self.create(clients, connection, &name, wanted).await? {
                     self.compare(clients, connection).await?;
                 }
@@ -225,12 +258,45 @@ impl Topics {
                 1 if topic.count() < PARTITIONS_MAX as i32 => {
                     self.grow(&clients, &mut connection, &topic).await?
                 }
-                _ => self.alter(&clients, &mut connection, &topic, random).await?,
+                2 if topic.settings.is_relaxed() => {
+                    self.set_durability(&clients, &mut connection, &topic, draw_flush_messages(random))
+                        .await?
+                }
+                _ => self.alter(&clients, &mut connection, &topic, draw_setting(random)).await?,
             },
         };
         connection.close();
         self.taken[number].set(!is_known);
         Ok(())
+    }
+
+    /// Changes `flush.messages` of the topic [`SWITCHING`].
+    pub(super) async fn switch(self: Rc<Self>, clients: Rc<Clients>, flush_messages: u64) -> CheckResult {
+        if self.is_switching.replace(true) {
+            return Ok(());
+        }
+        let topic = self.find(&topic_name(SWITCHING)).expect("every start creates the lasting topics");
+        let mut connection = clients.connect();
+        let is_known = self.set_durability(&clients, &mut connection, &topic, flush_messages).await?;
+        connection.close();
+        self.is_switching.set(!is_known);
+        Ok(())
+    }
+
+    /// The weaker of the old and the new durability applies until the change is confirmed.
+    async fn set_durability(
+        &self,
+        clients: &Clients,
+        connection: &mut Connection,
+        topic: &Topic,
+        flush_messages: u64,
+    ) -> Result<bool, String> {
+        topic.set_flush_messages(topic.flush_messages.get().max(flush_messages));
+        let is_confirmed = self.alter(clients, connection, topic, ("flush.messages", flush_messages)).await?;
+        if is_confirmed {
+            topic.set_flush_messages(flush_messages);
+        }
+        Ok(is_confirmed)
     }
 
     async fn delete(
@@ -290,14 +356,9 @@ impl Topics {
         clients: &Clients,
         connection: &mut Connection,
         topic: &Topic,
-        random: &mut Random,
+        (name, value): (&str, u64),
     ) -> Result<bool, String> {
         const VERSION: i16 = 1;
-        let (name, value) = match random.within(0..3) {
-            0 => ("segment.ms", random.within(1..1_000)),
-            1 => ("index.interval.bytes", random.within(0..INDEX_INTERVAL_BYTES_MAX)),
-            _ => ("segment.index.bytes", random.within(4..10_000)),
-        };
         let value = value.to_string();
         let config = incremental_alter_configs::AlterableConfig {
             name,
@@ -327,6 +388,7 @@ impl Topics {
     pub(super) async fn compare(&self, clients: &Clients, connection: &mut Connection) -> CheckResult {
         const VERSION: i16 = 12;
         self.taken.iter().for_each(|name| name.set(false));
+        self.is_switching.set(false);
         let request = metadata::Request {
             topics: None,
             allow_auto_topic_creation: false,

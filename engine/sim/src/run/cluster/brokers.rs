@@ -100,6 +100,13 @@ impl Brokers {
             .sum()
     }
 
+    /// Adds a broker's journal counters to the story, before it stops or the run ends.
+    pub(super) fn count_journal(&self, broker: usize, crashes: bool) {
+        for core in self.nodes.borrow()[broker].iter().flat_map(|node| &node.cores) {
+            self.story.borrow_mut().count_journal(&core.shard.stats(), crashes);
+        }
+    }
+
     /// Something is wrong.
     pub(super) fn fail(&self, what: String) {
         self.trace(|| what.clone());

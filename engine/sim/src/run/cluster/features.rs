@@ -60,6 +60,8 @@ pub enum Feature {
     Corruption,
     /// One broker's disk is restored from an older snapshot
     Rollback,
+    /// Records stay in journal files instead of being copied to segments, and disks may have a bandwidth cap
+    Backlog,
 }
 
 impl Feature {

@@ -77,6 +77,8 @@ impl<'a> Machines<'a> {
         settings.push(("node.id", id(broker).0.to_string()));
         let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let mut setup = setup(cores, &settings);
+        setup.settings.backlog_bytes_max = plan.backlog.draw_limit(self.universe.machine(broker));
+        self.universe.machine(broker).faults(|faults| faults.write_cap = plan.backlog.write_cap);
         setup.directory = Uuid::from_u128(100 * (1 + machine.disks_replaced) + broker as u128);
         setup.unclean = std::mem::replace(&mut machine.unclean, true);
         setup.advertised[0].host = format!("machine-{broker}");
@@ -116,6 +118,7 @@ impl<'a> Machines<'a> {
         self.heal_disk(broker);
         (self.machines[broker].starts_at, self.machines[broker].is_running) = (None, false);
         self.brokers.story.borrow_mut().crashes += u64::from(how != Shutdown::Clean);
+        self.brokers.count_journal(broker, how != Shutdown::Clean);
         match (how, self.brokers.take(broker)) {
             (Shutdown::PowerLoss, node) => {
                 drop(node);

@@ -56,6 +56,7 @@ use engine::base::Site;
 
 use super::keep::ActSelection;
 use super::{Outcome, SimulationPlan};
+use crate::sites::{ALWAYS, SiteRates};
 
 impl SimulationPlan for plan::Plan {
     fn world_seed(&self) -> u64 {
@@ -72,8 +73,9 @@ impl SimulationPlan for plan::Plan {
             .is_some_and(|op| matches!(op.act, plan::Act::Stop { how: plan::Shutdown::PowerLoss, .. }))
     }
 
-    fn forced_site(&self) -> Option<(Site, bool)> {
-        Some((Site::HighProducerEpoch, self.has(features::Feature::Overflow)))
+    fn site_rates(&self) -> SiteRates {
+        let overflow = if self.has(features::Feature::Overflow) { ALWAYS } else { 0 };
+        [&self.backlog.site_rates[..], &[(Site::HighProducerEpoch, overflow)]].concat()
     }
 
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {

@@ -10,6 +10,7 @@ use super::transactor;
 use crate::network::NetFaults;
 use crate::random::Random;
 use crate::run::Op;
+use crate::run::backlog::BacklogPlan;
 use crate::tamper::Corruption;
 
 /// Producers, of which each has a partition of its own or shares one.
@@ -164,6 +165,7 @@ pub struct Plan {
     pub(super) cores_max: u64,
     /// The monotonic clock at the start of the run.
     pub(super) uptime: Duration,
+    pub(super) backlog: BacklogPlan,
     pub(super) faults: NetFaults,
     /// Brokers that are there from the beginning.
     pub(super) first: usize,
@@ -235,6 +237,11 @@ impl Plan {
             ruin: has(Feature::UncleanElection)
                 .then(|| [LastReplicaLoss::Dead, LastReplicaLoss::Unheard][random.index(2)]),
             linger_ms_max: [1, 800][random.index(2)],
+            backlog: if has(Feature::Backlog) {
+                BacklogPlan::enabled(random)
+            } else {
+                BacklogPlan::default()
+            },
             ops: Vec::new(),
             features,
         };

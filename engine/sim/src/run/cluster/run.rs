@@ -52,6 +52,7 @@ pub(super) fn run(plan: &Plan, keep: Option<&ActSelection>, printed: bool) -> Ou
         states: BTreeMap::new(),
     };
     let result = run.bootstrap().and_then(|()| run.inject(keep)).and_then(|()| run.finish());
+    (0..count).for_each(|broker| brokers.count_journal(broker, false));
     let mut story = *brokers.story.borrow();
     story.adopted += brokers.adopted();
     let hash = universe.trace_hash() ^ story.acknowledged.rotate_left(20) ^ story.read.rotate_left(40);

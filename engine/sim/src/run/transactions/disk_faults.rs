@@ -4,7 +4,7 @@ use engine::base::PartitionKey;
 use engine::io::{BLOCK, DiskOp, FileName};
 use engine::shard::FetchError;
 
-use super::partitions::{COMPACTED, PARTITIONS, key_of};
+use super::partitions::{draw_uncompacted, key_of};
 use crate::inode::PageCorruption;
 use crate::random::Random;
 use crate::run::fault_atlas::dir_of;
@@ -46,7 +46,7 @@ impl DiskFaultEvent {
             // What the engine cannot tell is left out: another partition's batch with the same offsets, and in a compacted log a
             // higher offset (`docs/internals/storage.md`).
             7 if random.coin() => {
-                let partition = (COMPACTED + 1 + random.index(PARTITIONS - 1)) % PARTITIONS;
+                let partition = draw_uncompacted(random);
                 let harm =
                     [PageCorruption::Bit, PageCorruption::Zeros, PageCorruption::Unreadable][random.index(3)];
                 DiskFaultEvent::RotSegment { partition, harm, draw: random.bits() }
@@ -109,7 +109,7 @@ fn rot(world: &World, harm: PageCorruption, draw: u64, pick: impl Fn(&str) -> bo
 }
 
 fn is_beside(name: &str) -> bool {
-    BESIDE.iter().any(|end| name.ends_with(end))
+    BESIDE.iter().any(|end| name.ends_with(end)) || name.contains("/map-")
 }
 
 fn any_block(world: &World, random: &mut Random, pick: impl Fn(&str) -> bool) -> Option<(String, usize)> {

@@ -6,6 +6,7 @@ use engine::record::EndMarker;
 use engine::shard::LogBounds;
 
 use super::consumer::Seen;
+use crate::run::durability::flushed_end;
 
 /// What a batch is to its producer's transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,6 +31,8 @@ pub(super) struct AcceptedBatch {
     pub(super) what: BatchRole,
     /// Its acknowledgement left, or a consumer saw it: it may never go away again.
     pub(super) promised: bool,
+    /// The `flush.messages` under which it was appended.
+    pub(super) flush_messages: u64,
 }
 
 /// A producer as the log has it.
@@ -102,6 +105,17 @@ impl Model {
         self.given.split_off(&to);
         // A transaction whose end was cut is open again, wherever it began.
         (self.stable, self.cutting) = (0, None);
+    }
+
+    /// Withdraws the promises for batches that `flush.messages` allows a power loss to take.
+    pub(super) fn lose_power(&mut self) {
+        let promised = self.given.values().filter(|given| given.promised);
+        let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)));
+        self.given.iter_mut().for_each(|(base, given)| given.promised = *base < flushed);
+        // Losing a marker reopens its transaction, wherever that began.
+        if self.given.range(flushed..).any(|(_, given)| given.flush_messages > 1) {
+            self.stable = 0;
+        }
     }
 
     /// After a start the log ends here: what was promised is there.

@@ -12,14 +12,19 @@ pub(super) const PARTITIONS: usize = 3;
 /// The one that is compacted. Its log is never cut: what is aborted where compaction has been was shown by every replica, and stays so.
 pub(super) const COMPACTED: usize = 1;
 
+/// Draws a partition other than [`COMPACTED`].
+pub(super) fn draw_uncompacted(random: &mut Random) -> usize {
+    (COMPACTED + 1 + random.index(PARTITIONS - 1)) % PARTITIONS
+}
+
 /// The `n`-th.
 pub(super) fn key_of(n: usize) -> PartitionKey {
     PartitionKey { topic: TopicId(Uuid::from_u128(n as u128 + 1)), index: 0 }
 }
 
 /// The settings of the `n`-th partition: small segments, one of them compacted, one that is deleted by size.
-pub(super) fn settings(n: usize, random: &mut Random) -> TopicSettings {
-    let segment_bytes = [2, 4, 16][random.index(3)] * 1024;
+pub(super) fn settings(n: usize, scale: u32, random: &mut Random) -> TopicSettings {
+    let segment_bytes = [2, 4, 16][random.index(3)] * 1024 * scale;
     TopicSettings {
         segment_bytes,
         cleanup: if n == COMPACTED { Cleanup::Compact } else { Cleanup::Delete },

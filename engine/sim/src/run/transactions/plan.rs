@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use super::disk_faults::DiskFaultEvent;
-use super::partitions::{COMPACTED, PARTITIONS};
+use super::partitions::{COMPACTED, PARTITIONS, draw_uncompacted};
 use crate::faults::StepSide;
 use crate::random::Random;
+use crate::run::backlog::BacklogPlan;
+use crate::run::durability::{draw_flush_messages, insert_changes};
 use crate::run::keep::ActSelection;
 use crate::run::plan::StopKind;
 use crate::run::{Op, Outcome, SimulationPlan};
+use crate::sites::SiteRates;
 
 /// Transactional producers of each partition.
 pub(super) const PRODUCERS: usize = 4;
@@ -25,6 +28,8 @@ pub enum Act {
     Read { partition: usize, at_ppm: u64, bytes: usize },
     /// The log ends earlier, on the word of a new leader.
     Cut { partition: usize, at_ppm: u64 },
+    /// An operator changes `flush.messages`.
+    SetDurability { partition: usize, flush_messages: u64 },
     /// Nothing happens for a while.
     Wait { ms: u64 },
     /// The disk changes.
@@ -37,6 +42,7 @@ pub enum Act {
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub(super) world_seed: u64,
+    pub(super) backlog: BacklogPlan,
     /// In order.
     pub ops: Vec<Op<Act>>,
 }
@@ -59,13 +65,20 @@ impl Plan {
             let after = Duration::from_micros(random.within(0..4_000));
             ops.push(Op { after, act: Act::Crash { end, stop, spread: random.bits() } });
         }
-        Plan { world_seed, ops }
+        if random.coin() {
+            // Like truncation, a power loss could reopen a transaction whose aborted records compaction has removed.
+            insert_changes(&mut ops, &mut random, |random| Act::SetDurability {
+                partition: draw_uncompacted(random),
+                flush_messages: draw_flush_messages(random),
+            });
+        }
+        Plan { world_seed, backlog: BacklogPlan::draw(&mut random), ops }
     }
 
     /// The same on a disk that fails, hides blocks for a while, and damages files.
     #[must_use]
     pub fn rough(seed: u64) -> Plan {
-        let Plan { world_seed, ops: calm } = Plan::of(seed);
+        let Plan { world_seed, backlog, ops: calm } = Plan::of(seed);
         let mut random = Random::new(!world_seed);
         let every = random.within(4..24);
         let mut ops = Vec::new();
@@ -75,7 +88,7 @@ impl Plan {
             }
             ops.push(op);
         }
-        Plan { world_seed, ops }
+        Plan { world_seed, backlog, ops }
     }
 }
 
@@ -116,6 +129,10 @@ impl SimulationPlan for Plan {
 
     fn is_crash(&self, act: usize) -> bool {
         self.ops.get(act).is_some_and(|op| matches!(op.act, Act::Crash { .. }))
+    }
+
+    fn site_rates(&self) -> SiteRates {
+        self.backlog.site_rates.clone()
     }
 
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {

@@ -20,6 +20,7 @@ use crate::faults::CrashPoint;
 use crate::joined;
 use crate::random::Random;
 use crate::run::Outcome;
+use crate::run::backlog::{BacklogPlan, check_limit};
 use crate::run::keep::ActSelection;
 use crate::run::plan::StopKind;
 use crate::run::story::Story;
@@ -56,6 +57,9 @@ struct Run {
     world: World,
     partitions: Vec<Partition>,
     shards: Vec<Shard<SimDisk>>,
+    backlog: BacklogPlan,
+    /// The backlog limit of the last start.
+    backlog_limit: Option<u64>,
     story: Story,
     /// The disk has had trouble: what it does may be refused.
     is_troubled: bool,
@@ -76,7 +80,7 @@ impl Run {
     fn new(plan: &Plan) -> Run {
         let mut random = Random::new(plan.world_seed ^ 0x7a);
         let partition = |n: usize| {
-            let (key, settings) = (key_of(n), settings(n, &mut random));
+            let (key, settings) = (key_of(n), settings(n, size_scale(&plan.backlog), &mut random));
             let hosted = HostedPartition {
                 topic_name: "test".to_owned(),
                 key,
@@ -86,8 +90,12 @@ impl Run {
             };
             Partition { hosted, model: Rc::default() }
         };
+        let world = World::new(plan.world_seed);
+        world.faults(|f| f.write_cap = plan.backlog.write_cap);
         Run {
-            world: World::new(plan.world_seed),
+            world,
+            backlog: plan.backlog.clone(),
+            backlog_limit: None,
             partitions: (0..PARTITIONS).map(partition).collect(),
             shards: Vec::new(),
             story: Story::default(),
@@ -133,6 +141,13 @@ impl Run {
             }
             Act::Read { partition, at_ppm, bytes } => self.read(partition, at_ppm, bytes),
             Act::Cut { partition, at_ppm } => self.cut(partition, at_ppm),
+            Act::SetDurability { partition, flush_messages } => {
+                let (shard, key) = self.shard(partition);
+                let settings = &mut self.partitions[partition].hosted.settings;
+                settings.flush_messages = flush_messages;
+                shard.update(key, settings.clone());
+                Ok(())
+            }
             Act::Wait { ms } => {
                 self.world.pass(Duration::from_millis(ms));
                 Ok(())
@@ -202,7 +217,8 @@ impl Run {
         let records = random.within(1..4) as i32;
         for _ in 0..records {
             // No key comes twice: compaction takes nothing but what was aborted.
-            let (key, value) = (random.bits().to_be_bytes(), vec![7; random.within(0..300) as usize]);
+            let len = random.index(300 * size_scale(&self.backlog) as usize);
+            let (key, value) = (random.bits().to_be_bytes(), vec![7; len]);
             builder.push(self.world.now().wall.0, Some(&key), Some(&value), &[]);
         }
         let batch = builder.finish();
@@ -224,6 +240,7 @@ impl Run {
             producer,
             epoch: client.epoch,
             next_sequence: client.next_sequence + records,
+            flush_messages: self.partitions[partition].hosted.settings.flush_messages,
             what: if alone { BatchRole::Alone } else { BatchRole::Data },
             promised: false,
         };
@@ -251,6 +268,7 @@ impl Run {
             producer,
             epoch,
             next_sequence: if raises { 0 } else { client.next_sequence },
+            flush_messages: self.partitions[partition].hosted.settings.flush_messages,
             what: BatchRole::End(EndMarker { committed, coordinator_epoch: COORDINATOR_EPOCH }),
             promised: false,
         };
@@ -351,11 +369,15 @@ impl Run {
         }
         self.story.stops_at_steps += u64::from(self.world.is_cut());
         self.story.crashes += 1;
-        self.shards.clear();
+        for shard in self.shards.drain(..) {
+            self.story.count_journal(&shard.stats(), end != StopKind::Close);
+            check_limit(&shard, self.backlog_limit, false)?;
+        }
         if end == StopKind::Kill {
-            self.world.kill()
+            self.world.kill();
         } else {
-            self.world.crash()
+            self.world.crash();
+            self.partitions.iter().for_each(|partition| partition.model.borrow_mut().lose_power());
         }
         Ok(())
     }
@@ -367,6 +389,7 @@ impl Run {
         for partition in &mut self.partitions {
             partition.hosted.core = CoreId(random.index(usize::from(cores)) as u16);
         }
+        self.backlog_limit = self.backlog.draw_limit(&self.world);
         let mut refused = 0;
         self.shards = loop {
             match self.boot(cores) {
@@ -393,6 +416,7 @@ impl Run {
             journal_bytes_first: journal_bytes,
             extent_bytes_min: 4 * BLOCK,
             extent_bytes_min_reused: BLOCK,
+            backlog_bytes_max: self.backlog_limit,
             retention_check_interval_ms: 100,
             ..ShardSettings::default()
         };
@@ -432,6 +456,11 @@ impl Run {
         }
         Ok(())
     }
+}
+
+/// Multiplies the sizes of values and segments, because only whole blocks are deferred.
+fn size_scale(backlog: &BacklogPlan) -> u32 {
+    if backlog.is_enabled() { 8 } else { 1 }
 }
 
 fn id_of(partition: usize, producer: usize) -> i64 {

@@ -1,0 +1,45 @@
+//! What the device does with a write: how long the bandwidth cap delays it, and where it lands.
+
+use engine::io::{BLOCK, FileName};
+
+use crate::world::World;
+
+impl World {
+    /// Waits until the bandwidth cap lets these bytes through.
+    pub(crate) async fn throttle(&self, bytes: u64) {
+        let Some(cap) = self.inner.faults.borrow().write_cap.filter(|_| bytes > 0) else { return };
+        let delay = self.inner.storage.borrow_mut().throttle.charge(cap, self.now().mono, bytes);
+        self.sleep(delay).await;
+    }
+
+    /// Accounts for dirty pages that a flush writes from the page cache to the device.
+    pub(crate) async fn write_back(&self, bytes: u64) {
+        self.inner.storage.borrow_mut().counters.bytes_written_back += bytes;
+        self.throttle(bytes).await;
+    }
+
+    /// The position at which a write to `at` lands. It differs if the write is misdirected, and is `None` if it is lost.
+    pub(crate) fn place_write(
+        &self,
+        name: &FileName,
+        file_len: usize,
+        at: usize,
+        bytes: usize,
+    ) -> Option<usize> {
+        let (ppm, may_stray) = {
+            let faults = self.inner.faults.borrow();
+            (faults.stray_ppm, faults.may_stray(name))
+        };
+        if ppm == 0 || !may_stray || !self.random(|r| r.chance(ppm)) {
+            return Some(at);
+        }
+        self.inner.storage.borrow_mut().counters.strays += 1;
+        let positions = (file_len / BLOCK + 1).saturating_sub(bytes / BLOCK);
+        let place = self.random(|r| (r.coin() && positions > 0).then(|| r.index(positions) * BLOCK));
+        self.note(&[11, place.map_or(0, |p| p as u64 + 1)], || match place {
+            Some(place) => format!("  disk: that write is misdirected to {place}"),
+            None => "  disk: that write is lost".to_owned(),
+        });
+        place
+    }
+}

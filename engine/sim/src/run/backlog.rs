@@ -1,0 +1,79 @@
+//! How a run uses the journal backlog, and the checks of its limit.
+//!
+//! Runs are too short and their batches too small to saturate a disk, so buggify sites force the deferral.
+
+use engine::base::Site;
+use engine::shard::Shard;
+
+use super::topic::CheckResult;
+use crate::bandwidth::WriteCap;
+use crate::disk::SimDisk;
+use crate::random::Random;
+use crate::sites::{ALWAYS, SiteRates};
+use crate::world::World;
+
+/// A limit that runs reach, one that they do not, and none. Only the last keeps the backlog across a clean shutdown.
+const LIMITS: [Option<u64>; 4] = [Some(32 << 10), Some(1 << 30), None, None];
+
+/// Slow enough to reorder writes and flushes, and fast enough that no request times out.
+const CAPS: [WriteCap; 2] = [WriteCap::steady(40 << 20), WriteCap::cgroup(10 << 20)];
+
+/// The backlog settings of a run. By default, its limit is zero.
+#[derive(Clone, Debug, Default)]
+pub(super) struct BacklogPlan {
+    /// Each start draws one of these limits.
+    limits: Vec<Option<u64>>,
+    pub(super) site_rates: SiteRates,
+    pub(super) write_cap: Option<WriteCap>,
+}
+
+impl BacklogPlan {
+    /// Enables the backlog in half of the runs.
+    pub(super) fn draw(random: &mut Random) -> BacklogPlan {
+        if random.coin() { BacklogPlan::enabled(random) } else { BacklogPlan::default() }
+    }
+
+    pub(super) fn enabled(random: &mut Random) -> BacklogPlan {
+        let limits = match random.coin() {
+            true => vec![LIMITS[random.index(LIMITS.len())]],
+            false => [&LIMITS[..], &[Some(0)]].concat(),
+        };
+        let mut site_rates = vec![
+            (Site::DeferCopy, [ALWAYS, ALWAYS, ALWAYS / 4 * 3][random.index(3)]),
+            (Site::HoldBackfill, [ALWAYS, ALWAYS / 10 * 9, 0][random.index(3)]),
+        ];
+        // Without these, most batches would stay in memory and in the first journal file until the next crash.
+        let helpers = [Site::WriteAtOnce, Site::EvictTails, Site::CheckpointAtOnce, Site::JournalFull];
+        site_rates.extend(helpers.into_iter().filter(|_| random.coin()).map(|site| (site, ALWAYS / 16)));
+        BacklogPlan { limits, site_rates, write_cap: CAPS.get(random.index(4 * CAPS.len())).copied() }
+    }
+
+    pub(super) fn is_enabled(&self) -> bool {
+        !self.limits.is_empty()
+    }
+
+    /// Draws the limit for one start, which may be below the backlog that the start finds.
+    pub(super) fn draw_limit(&self, world: &World) -> Option<u64> {
+        if !self.is_enabled() {
+            return Some(0);
+        }
+        let limit = self.limits[world.random(|random| random.index(self.limits.len()))];
+        world.note(&[14], || format!("the backlog limit is {limit:?}"));
+        limit
+    }
+}
+
+/// Checks that a shard has not deferred beyond its limit, and that a clean shutdown has completed a limited backlog.
+pub(super) fn check_limit(shard: &Shard<SimDisk>, limit: Option<u64>, is_closed: bool) -> CheckResult {
+    let (Some(limit), stats) = (limit, shard.stats()) else { return Ok(()) };
+    let (bytes, deferred) = (stats.backlog_bytes, stats.backlog_bytes_deferred);
+    if deferred > 0 && (bytes > limit || limit == 0) {
+        return Err(format!(
+            "{deferred} bytes were deferred and {bytes} remain, but the backlog limit is {limit}"
+        ));
+    }
+    if is_closed && bytes > 0 {
+        return Err(format!("a clean shutdown left a backlog of {bytes} bytes"));
+    }
+    Ok(())
+}

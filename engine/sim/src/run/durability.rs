@@ -1,0 +1,33 @@
+//! Changes of `flush.messages`, which move partitions between journal lanes, and what a power loss may take.
+
+use std::time::Duration;
+
+use super::Op;
+use crate::random::Random;
+
+/// A `flush.messages` that no run reaches.
+const NEVER_FLUSHED: u64 = 1_000_000;
+
+/// [`insert_changes`] adds one act for this many existing ones.
+const CHANGE_EVERY: usize = 8;
+
+/// Draws a `flush.messages`. Half of the values are durable.
+pub(super) fn draw_flush_messages(random: &mut Random) -> u64 {
+    [1, 1, random.within(2..30), NEVER_FLUSHED][random.index(4)]
+}
+
+/// Inserts additional acts at random places. Each starts while the previous act is still in flight.
+pub(super) fn insert_changes<A>(ops: &mut Vec<Op<A>>, random: &mut Random, draw: impl Fn(&mut Random) -> A) {
+    for _ in 0..ops.len() / CHANGE_EVERY {
+        let op = Op { after: Duration::from_micros(random.within(0..500)), act: draw(random) };
+        ops.insert(random.index(ops.len()), op);
+    }
+}
+
+/// Returns the offset below which a log must survive a power loss.
+///
+/// `promised` yields the end offset of each acknowledged or consumed batch, with the `flush.messages` under which it was
+/// appended. Fewer than that many records up to its end may be lost, so a durable batch also protects all earlier ones.
+pub(super) fn flushed_end(promised: impl Iterator<Item = (i64, u64)>) -> i64 {
+    promised.map(|(end, flush_messages)| end.saturating_sub_unsigned(flush_messages - 1)).fold(0, i64::max)
+}
