@@ -3,11 +3,26 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use engine::shard::{Checkpoint, CheckpointCoverage, CheckpointDecodeError};
+use engine::base::CoreId;
+use engine::partition::PartitionState;
+use engine::shard::{Checkpoint, CheckpointCoverage, CheckpointDecodeError, JournalReader, LossPolicy};
+use futures_util::FutureExt;
+use store::ReadOnlyDisk;
 
-use super::dump::read_small;
+use super::files::read_small;
 use super::lines::LinePrinter;
 use super::verify::Report;
+
+/// The state entries after a core's checkpoint, which supersede it. Journal errors are left for `verify` to report.
+pub(super) fn journaled_states(
+    disk: &ReadOnlyDisk,
+    core: u16,
+    coverage: &CheckpointCoverage,
+) -> Vec<PartitionState> {
+    let read =
+        async { JournalReader::open(disk, CoreId(core), coverage, LossPolicy::Refuse).await?.states().await };
+    read.now_or_never().expect("a read-only disk never waits").unwrap_or_default()
+}
 
 /// The checkpoints of a core.
 #[derive(Default)]
@@ -38,13 +53,12 @@ impl Checkpoints {
         Ok(found)
     }
 
-    /// What the newest one covers, for who reads the journal behind it.
+    /// The part of the journal that the newest valid checkpoint covers.
     pub(super) fn included(&self) -> CheckpointCoverage {
-        let older = self.newest.is_some() && !self.broken.is_empty();
-        CheckpointCoverage {
-            up_to: self.newest.as_ref().map_or(0, |newest| newest.included),
-            may_be_older: older,
-        }
+        self.newest
+            .as_ref()
+            .map(|newest| CheckpointCoverage::of(newest, !self.broken.is_empty()))
+            .unwrap_or_default()
     }
 
     /// Says what is wrong with those that do not verify. One is passed over in favour of the other, and the

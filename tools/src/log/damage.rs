@@ -13,9 +13,10 @@ use perf::security::SecurityArgs;
 use serde_json::Value;
 
 use super::checkpoints::Checkpoints;
+use super::files::core_dirs;
 use super::lines::LinePrinter;
 use super::verify::Report;
-use super::verify::data_dir::{core_dirs, image};
+use super::verify::data_dir::image;
 
 /// `ringlog log damage`
 #[derive(clap::Args, Clone, Debug)]

@@ -1,8 +1,7 @@
 //! `ringlog log dump`: each kind of file as lines.
 
-use std::fs::{self, File};
 use std::io::{BufReader, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Context;
 use engine::base::Offset;
@@ -15,7 +14,9 @@ use engine::shard::Checkpoint;
 use serde_json::Value;
 
 use super::DumpArgs;
+use super::backlog::SegmentOpener;
 use super::batches::{BatchScanner, SegmentItem, StoredBatch};
+use super::files::{files, read_small};
 use super::indexes::entries;
 use super::journals::{Journal, JournalContents};
 use super::lines::{LinePrinter, text_or_hex};
@@ -23,48 +24,29 @@ use super::lines::{LinePrinter, text_or_hex};
 /// No batch is inflated to more, in bytes.
 const INFLATE_BYTES_MAX: usize = 256 << 20;
 
-/// No small file is read that is larger, in bytes.
-const SMALL_FILE_BYTES_MAX: u64 = 1 << 30;
-
 /// Shows every file; returns how many damages were met.
 pub(super) fn dump<W: Write>(args: &DumpArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
     let mut damages = 0;
+    let mut opener = SegmentOpener::default();
     for path in &args.paths {
         for file in files(path)? {
-            damages += dump_file(&file, args, out).with_context(|| file.display().to_string())?;
+            damages +=
+                dump_file(&file, &mut opener, args, out).with_context(|| file.display().to_string())?;
         }
     }
     Ok(damages)
 }
 
-/// The file itself, or a directory's files by name.
-pub(super) fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    if !fs::metadata(path).with_context(|| path.display().to_string())?.is_dir() {
-        return Ok(vec![path.to_owned()]);
-    }
-    let mut found = Vec::new();
-    for entry in fs::read_dir(path)? {
-        let entry = entry?;
-        if entry.file_type()?.is_file() {
-            found.push(entry.path());
-        }
-    }
-    found.sort();
-    Ok(found)
-}
-
-/// A small file, whole.
-pub(super) fn read_small(path: &Path) -> anyhow::Result<Vec<u8>> {
-    let bytes = fs::metadata(path)?.len();
-    anyhow::ensure!(bytes <= SMALL_FILE_BYTES_MAX, "{} is too large to read ({bytes} bytes)", path.display());
-    Ok(fs::read(path)?)
-}
-
-fn dump_file<W: Write>(path: &Path, args: &DumpArgs, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
+fn dump_file<W: Write>(
+    path: &Path,
+    opener: &mut SegmentOpener,
+    args: &DumpArgs,
+    out: &mut LinePrinter<W>,
+) -> anyhow::Result<u64> {
     let name = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
     out.line("file", "Dumping", &[("file", path.display().to_string().into())])?;
     match SegmentFile::parse(&name) {
-        Some((base, SegmentFile::Log)) => dump_segment(path, base, args, out),
+        Some((base, SegmentFile::Log)) => dump_segment(path, base, opener, args, out),
         Some((base, SegmentFile::Index)) => {
             for entry in entries::<OffsetEntry>(&read_small(path)?) {
                 let offset = entry.offset(base).0;
@@ -124,11 +106,12 @@ fn broken<W: Write>(
 fn dump_segment<W: Write>(
     path: &Path,
     base: Offset,
+    opener: &mut SegmentOpener,
     args: &DumpArgs,
     out: &mut LinePrinter<W>,
 ) -> anyhow::Result<u64> {
-    let file = File::open(path)?;
-    let bytes = file.metadata()?.len();
+    let file = opener.open(path)?;
+    let bytes = file.len;
     out.line("segment", "Log", &[("startingOffset", base.0.into()), ("bytes", bytes.into())])?;
     let mut batches = BatchScanner::new(BufReader::with_capacity(1 << 20, file), bytes, base);
     let mut damages = 0;
@@ -273,6 +256,7 @@ fn dump_journal<W: Write>(path: &Path, args: &DumpArgs, out: &mut LinePrinter<W>
                 ("flushMark", view.header.flush_mark().into()),
                 ("entries", view.header.entries().into()),
                 ("diskBytes", view.header.disk_bytes().into()),
+                ("relaxedMark", view.header.relaxed_mark().into()),
             ],
         )?;
         for entry in view.entries() {
@@ -352,6 +336,8 @@ fn dump_checkpoint<W: Write>(path: &Path, args: &DumpArgs, out: &mut LinePrinter
             ("nextSequence", checkpoint.next_sequence.into()),
             ("incarnation", checkpoint.incarnation.into()),
             ("partitions", checkpoint.partitions.len().into()),
+            ("retainedFiles", checkpoint.retained.len().into()),
+            ("relaxedIncluded", checkpoint.relaxed.map_or(0, |lane| lane.included).into()),
         ],
     )?;
     for state in &checkpoint.partitions {
@@ -373,6 +359,7 @@ fn dump_checkpoint<W: Write>(path: &Path, args: &DumpArgs, out: &mut LinePrinter
                 ("fenced", state.quarantined.into()),
                 ("leaderEpoch", state.epochs.latest().map_or(-1, |e| e.0).into()),
                 ("producers", state.producers.len().into()),
+                ("backlogBytes", state.deferred.bytes().into()),
             ],
         )?;
         if args.records || args.data {

@@ -1,5 +1,5 @@
-//! One journal file as it lies, for people to look at. What counts of a core's files together is told by the engine's
-//! [`FrameReader`](engine::shard::FrameReader).
+//! Reads a single journal file for `dump`. The engine's [`JournalReader`](engine::shard::JournalReader) determines which
+//! of its frames recovery replays.
 
 use std::fs;
 use std::path::Path;

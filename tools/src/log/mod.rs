@@ -8,14 +8,18 @@
 //! | `dump` | Prints file contents in the style of `kafka-dump-log` |
 //! | `verify` | Checks a data directory, or a Ringlog or Kafka partition directory |
 //! | `damage` | Lists the corruption that a stopped or running broker has recorded |
-//! | `seal` | Replays the journals of a crashed broker into its segments |
+//! | `seal` | Completes the segments after a crash, or after a shutdown that left a backlog |
+//! | `backlog` | Reads segments whose deferred ranges are still in journal files |
+//! | `files` | Lists directories and reads small files |
 //! | `batches`, `checkpoints`, `indexes`, `journals` | Readers for each file type |
 //! | `lines` | Writes output as text or as one JSON object per line |
 
+mod backlog;
 mod batches;
 mod checkpoints;
 mod damage;
 mod dump;
+mod files;
 mod indexes;
 mod journals;
 mod lines;
@@ -51,7 +55,7 @@ enum LogCommand {
     Verify(VerifyArgs),
     /// List the corrupt ranges and quarantined partitions that a broker has recorded; exit with 5 if there are any
     Damage(damage::DamageArgs),
-    /// Replay a crashed broker's journals into its segments, leaving the directory as after a clean shutdown
+    /// Copy all records from a stopped broker's journals to its segments, after a crash or with a backlog
     Seal(seal::SealArgs),
 }
 

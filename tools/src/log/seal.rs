@@ -1,8 +1,7 @@
-//! `ringlog log seal`: after a crash, makes a data directory what a clean stop would have left.
+//! `ringlog log seal`: completes the segments after a crash, or after a shutdown that left a backlog.
 //!
-//! It is a start and a clean stop: recovery drains the journals into their segments, closing cuts
-//! every file to its length. The broker listens on a free loopback port for that moment, because a
-//! broker without a listener does not exist; nobody is told the port.
+//! It starts a broker on a free loopback port and stops it. Recovery replays the journals, and the shutdown backfills
+//! the segments and truncates them to their exact lengths.
 
 use std::path::{Path, PathBuf};
 
@@ -27,6 +26,9 @@ pub(super) fn seal(args: &SealArgs) -> anyhow::Result<usize> {
     let flags = vec![
         flag("log.dirs", args.path.to_string_lossy().into_owned()),
         flag("listeners", "127.0.0.1:0".to_owned()),
+        // A read-only broker needs no quorum, and deletes nothing under the default retention settings.
+        flag("server.read_only", "true".to_owned()),
+        flag("journal.backlog_bytes", "0".to_owned()),
         flag("node.id", node_id(&args.path)?.to_string()),
     ];
     let mut config = Config::load(&ConfigSources { flags, ..ConfigSources::default() })

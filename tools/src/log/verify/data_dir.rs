@@ -1,27 +1,29 @@
 //! A whole data directory: what checkpoints vouch for, with the journal laid over it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use engine::base::{CoreId, LeaderEpoch, Now, Offset, PartitionKey};
 use engine::io::FileName;
-use engine::journal::{EntryKind, JournalEntry, LogEnd};
+use engine::journal::{EntryKind, JournalEntry, LogEnd, PerLane};
 use engine::log::names::SegmentFile;
 use engine::log::segments::{Applied, BatchLocation};
 use engine::metadata::Image;
 use engine::metadata::storage::{self, LogFileEnd};
 use engine::partition::PartitionState;
-use engine::shard::{CheckpointCoverage, FrameReader, ReadFrame, RecoveryError, read_extent_blocks};
+use engine::shard::{
+    CheckpointCoverage, JournalReader, LossPolicy, ReadFrame, RecoveryError, read_extent_blocks,
+};
 use futures_util::FutureExt;
 use store::ReadOnlyDisk;
 
 use super::Report;
 use super::partition::{ExpectedSegment, Overlay, verify_segment, verify_small_files};
 use super::swap::swap;
-use crate::log::checkpoints::Checkpoints;
-use crate::log::dump::{files, read_small};
+use crate::log::backlog::SegmentOpener;
+use crate::log::checkpoints::{Checkpoints, journaled_states};
+use crate::log::files::{core_dirs, files, read_small};
 use crate::log::lines::LinePrinter;
 
 /// A partition as its checkpoint has it, and as the journal continues it.
@@ -70,13 +72,18 @@ pub(super) fn verify_data_dir<W: Write>(
     }
     let disk = ReadOnlyDisk::new(root);
     for ((core, _), included) in cores.iter().zip(&included) {
-        restate(&disk, *core, *included, &mut known);
+        for state in journaled_states(&disk, *core, included) {
+            if known.get(&state.key).is_some_and(|held| held.state.generation < state.generation) {
+                known.insert(state.key, ReplayedPartition::new(*core, state));
+            }
+        }
     }
     for ((core, _), included) in cores.iter().zip(included) {
         overlay(&disk, *core, included, &mut known, report, out)?;
     }
+    let mut opener = SegmentOpener::default();
     for known in known.values() {
-        verify_partition(root, known, report, out)?;
+        verify_partition(root, known, &mut opener, report, out)?;
     }
     Ok(())
 }
@@ -171,35 +178,6 @@ pub(in crate::log) fn image<W: Write>(
     Ok(image)
 }
 
-pub(in crate::log) fn core_dirs(root: &Path) -> anyhow::Result<Vec<(u16, PathBuf)>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(root.join("cores"))? {
-        let entry = entry?;
-        if let Ok(core) = entry.file_name().to_string_lossy().parse() {
-            found.push((core, entry.path()));
-        }
-    }
-    found.sort();
-    Ok(found)
-}
-
-/// What a core's journal says of whole partitions counts in place of what checkpoints do. What is wrong with the journal is
-/// told when its frames are read.
-fn restate(
-    disk: &ReadOnlyDisk,
-    core: u16,
-    included: CheckpointCoverage,
-    known: &mut BTreeMap<PartitionKey, ReplayedPartition>,
-) {
-    let read = async { FrameReader::open(disk, CoreId(core), included).await?.states().await };
-    let states = read.now_or_never().expect("a disk that only reads never waits");
-    for state in states.unwrap_or_default() {
-        if known.get(&state.key).is_some_and(|held| held.state.generation < state.generation) {
-            known.insert(state.key, ReplayedPartition::new(core, state));
-        }
-    }
-}
-
 /// Reads a core's journal by the engine's own reader, as a start does, and continues its partitions with it in memory.
 ///
 /// A start itself ([`engine::shard::recover`]) would not do: it refuses a directory at the first thing that is wrong, where
@@ -213,12 +191,12 @@ fn overlay<W: Write>(
     out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     loop {
-        let replayed = replay(disk, core, included, known, report, out).now_or_never();
+        let replayed = replay(disk, core, &included, known, report, out).now_or_never();
         let Err(error) = replayed.expect("a disk that only reads never waits") else { return Ok(()) };
         // What a start refuses at is left out, and the rest looked at.
         let (file, at, what) = match error.downcast()? {
-            RecoveryError::JournalGap { core, included: end, first } => {
-                included.up_to = first - 1;
+            RecoveryError::JournalGap { core, lane, included: end, first } => {
+                included.up_to[lane] = first - 1;
                 let what = format!(
                     "the journal begins with frame {first}, but the newest valid checkpoint ends at \
                      frame {end}: the frames in between are missing"
@@ -242,19 +220,19 @@ fn overlay<W: Write>(
 async fn replay<W: Write>(
     disk: &ReadOnlyDisk,
     core: u16,
-    included: CheckpointCoverage,
+    included: &CheckpointCoverage,
     known: &mut BTreeMap<PartitionKey, ReplayedPartition>,
     report: &mut Report,
     out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
-    let mut reader = FrameReader::open(disk, CoreId(core), included).await?;
-    let mut unflushed = false;
-    while let Some(frame) = reader.next().await? {
+    let mut reader = JournalReader::open(disk, CoreId(core), included, LossPolicy::Refuse).await?;
+    let mut unflushed = PerLane([false; 2]);
+    while let Some((lane, frame)) = reader.next().await? {
         match frame {
-            ReadFrame::Frame { sequence, view, is_flushed: proven, .. } if sequence > included.up_to => {
+            ReadFrame::Frame { view, is_flushed: proven, .. } => {
                 report.frames += 1;
                 for entry in view.entries() {
-                    for end in entry.log_ends().iter().filter(|_| !unflushed) {
+                    for end in entry.log_ends().iter().filter(|_| !unflushed[lane]) {
                         hear_of_end(core, end, known, report, out)?;
                     }
                     if holds(disk, core, &entry, proven, known, report, out).await? {
@@ -267,17 +245,16 @@ async fn replay<W: Write>(
                 report.damage(out, &disk.path(&file).display().to_string(), Some(position), what)?;
             }
             // Those of relaxed topics that nothing had promised are no damage.
-            ReadFrame::Unflushed { .. } => unflushed = true,
-            ReadFrame::Frame { .. } => {}
+            ReadFrame::Unflushed { .. } => unflushed[lane] = true,
         }
     }
-    let end = reader.end();
-    for file in &end.headers_corrupt {
+    let ends = reader.end().0;
+    for file in ends.iter().flat_map(|end| &end.headers_corrupt) {
         let file = disk.path(file).display().to_string();
         let what = "the journal header is corrupt: recovery uses the first frame instead";
         out.line("torn", "Corrupt header", &[("file", file.into()), ("what", what.into())])?;
     }
-    if end.torn || end.has_partial_frame {
+    if ends.iter().any(|end| end.torn || end.has_partial_frame) {
         let what = "the journal ends with frames that were never flushed: recovery discards them";
         out.line("torn", "Journal", &[("core", core.into()), ("what", what.into())])?;
     }
@@ -351,7 +328,7 @@ fn apply<W: Write>(
 ) -> anyhow::Result<()> {
     let place = &entry.place;
     let Some(known) = known.get_mut(&place.key) else { return Ok(()) };
-    // `restate` has already applied the state entries.
+    // State entries are applied before the replay.
     if entry.kind == EntryKind::State || !known.takes(core, place.generation) {
         return Ok(());
     }
@@ -384,6 +361,7 @@ fn apply<W: Write>(
 fn verify_partition<W: Write>(
     root: &Path,
     known: &ReplayedPartition,
+    opener: &mut SegmentOpener,
     report: &mut Report,
     out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
@@ -417,7 +395,7 @@ fn verify_partition<W: Write>(
             expected.offsets = laid(state.index.offsets.unwritten());
             expected.times = laid(state.index.times.unwritten());
         }
-        verify_segment(&dir, &expected, report, out)?;
+        verify_segment(&dir, &expected, opener, report, out)?;
     }
     if dir.exists() { verify_small_files(&dir, report, out) } else { Ok(()) }
 }

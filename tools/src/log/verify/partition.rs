@@ -1,7 +1,6 @@
 //! One partition's files.
 
-use std::fs::File;
-use std::io::{self, BufReader, Cursor, Read, Write};
+use std::io::{BufReader, Cursor, Read, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -12,8 +11,9 @@ use engine::log::{LeaderEpochs, ProducerTable};
 use engine::record::BatchHeader;
 
 use super::Report;
+use crate::log::backlog::SegmentOpener;
 use crate::log::batches::{BatchScanner, SegmentItem};
-use crate::log::dump::{files, read_small};
+use crate::log::files::{files, read_small};
 use crate::log::indexes::ScannedBatches;
 use crate::log::lines::LinePrinter;
 
@@ -93,10 +93,11 @@ pub(super) fn verify_directory<W: Write>(
     out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     report.partitions += 1;
+    let mut opener = SegmentOpener::default();
     for path in files(dir)? {
         let name = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
         if let Some((base, SegmentFile::Log)) = SegmentFile::parse(&name) {
-            verify_segment(dir, &ExpectedSegment::file(base), report, out)?;
+            verify_segment(dir, &ExpectedSegment::file(base), &mut opener, report, out)?;
         }
     }
     verify_small_files(dir, report, out)
@@ -134,13 +135,14 @@ pub(super) fn verify_small_files<W: Write>(
 pub(super) fn verify_segment<W: Write>(
     dir: &Path,
     expected: &ExpectedSegment,
+    opener: &mut SegmentOpener,
     report: &mut Report,
     out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
     report.segments += 1;
     let path = expected.path(dir, SegmentFile::Log);
     let file = path.display().to_string();
-    let Some((source, end)) = open(&path, expected)? else {
+    let Some((source, end)) = open(&path, expected, opener, report)? else {
         report.damage(out, &file, None, "the file is missing or shorter than its recorded size")?;
         return Ok(());
     };
@@ -200,23 +202,27 @@ pub(super) fn verify_segment<W: Write>(
 }
 
 /// The segment's bytes, end laid over; `None` if the file does not hold what it should.
-fn open(path: &Path, expected: &ExpectedSegment) -> anyhow::Result<Option<(Box<dyn Read>, u64)>> {
+fn open(
+    path: &Path,
+    expected: &ExpectedSegment,
+    opener: &mut SegmentOpener,
+    report: &mut Report,
+) -> anyhow::Result<Option<(Box<dyn Read>, u64)>> {
     let end = expected.size_and_end.map(|(bytes, _)| bytes);
     let on_disk = match &expected.log {
         Some(overlay) => overlay.at,
         None => end.unwrap_or(0),
     };
     let overlay = expected.log.as_ref().map_or(&[][..], |o| &o.bytes).to_vec();
-    let file = match File::open(path) {
-        Ok(file) => file,
-        // Nothing of it was ever written out: all of it is elsewhere.
-        Err(error) if error.kind() == io::ErrorKind::NotFound && on_disk == 0 && end.is_some() => {
-            return Ok(Some((Box::new(Cursor::new(overlay)), end.unwrap_or(0))));
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error).with_context(|| path.display().to_string()),
-    };
-    let length = file.metadata()?.len();
+    if !path.try_exists().with_context(|| path.display().to_string())? {
+        // A segment that fits in its open block needs no file.
+        return Ok(end
+            .filter(|_| on_disk == 0)
+            .map(|end| (Box::new(Cursor::new(overlay)) as Box<dyn Read>, end)));
+    }
+    let file = opener.open(path).with_context(|| path.display().to_string())?;
+    report.backlog_bytes += file.deferred;
+    let length = file.len;
     if length < on_disk {
         return Ok(None);
     }

@@ -21,7 +21,9 @@ pub(crate) struct Report {
     pub(crate) frames: u64,
     /// Batches that only the journal holds.
     pub(crate) batches_in_journal: u64,
-    /// Things that do not hold.
+    /// Verified segment bytes that were read from retained journal files.
+    pub(crate) backlog_bytes: u64,
+    /// Corruptions found.
     pub(crate) damages: u64,
 }
 
@@ -44,6 +46,7 @@ impl Report {
                 ("frames", self.frames.into()),
                 ("batchesInJournal", self.batches_in_journal.into()),
                 ("damages", self.damages.into()),
+                ("backlogBytes", self.backlog_bytes.into()),
             ],
         )
     }

@@ -11,7 +11,7 @@ use engine::log::names::SegmentFile;
 
 use super::Report;
 use super::data_dir::ReplayedPartition;
-use crate::log::dump::read_small;
+use crate::log::files::read_small;
 use crate::log::lines::LinePrinter;
 
 /// Reads `cores/<core>/swap`: a segment whose new files are whole counts from then on.

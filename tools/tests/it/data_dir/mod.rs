@@ -1,5 +1,6 @@
 //! `ringlog log` against whole data directories, left behind by shards on the simulated disk.
 
+mod backlog;
 mod sentences;
 mod swap;
 

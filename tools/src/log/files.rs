@@ -1,0 +1,46 @@
+//! Lists directories and reads small files.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+
+/// The size limit of a file that is read into memory at once.
+const SMALL_FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// The file itself, or a directory's files by name.
+pub(super) fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    if !fs::metadata(path).with_context(|| path.display().to_string())?.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut found = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        if entry.file_type()?.is_file() {
+            found.push(entry.path());
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// Reads a whole file.
+pub(super) fn read_small(path: &Path) -> anyhow::Result<Vec<u8>> {
+    let bytes = fs::metadata(path)?.len();
+    anyhow::ensure!(bytes <= SMALL_FILE_BYTES_MAX, "{} is too large to read ({bytes} bytes)", path.display());
+    Ok(fs::read(path)?)
+}
+
+/// The number and directory of each core, in order.
+pub(super) fn core_dirs(root: &Path) -> anyhow::Result<Vec<(u16, PathBuf)>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(root.join("cores"))? {
+        let entry = entry?;
+        if let Ok(core) = entry.file_name().to_string_lossy().parse() {
+            found.push((core, entry.path()));
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
