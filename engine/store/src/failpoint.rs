@@ -107,12 +107,13 @@ impl FailpointConfig {
 
 /// What a file is, by its name.
 fn kind(file: &FileName) -> &'static str {
-    const STARTS: [(&str, &str); 7] = [
+    const STARTS: [(&str, &str); 8] = [
         ("dead-", "dead"),
         ("journal-", "journal"),
         ("damaged-", "damaged"),
         ("checkpoint-", "checkpoint"),
         ("free-", "free"),
+        ("map-", "map"),
         ("snapshot", "metadata-snapshot"),
         // Small files of a partition before they have their names.
         ("tmp-", "unnamed"),
