@@ -5,6 +5,14 @@
 
 use std::fmt;
 
+use smallvec::SmallVec;
+
+/// A payload spread over several buffers, which stay valid for the lifetime of this value.
+pub trait Pieces {
+    /// Returns the buffers in order. Every call must return the same ones.
+    fn pieces(&self) -> SmallVec<[&[u8]; 32]>;
+}
+
 /// Where connections to other brokers begin and come in, on one core.
 #[expect(async_fn_in_trait, reason = "every implementation runs on one thread; no future needs Send")]
 pub trait Network: Clone + 'static {
@@ -49,6 +57,17 @@ pub trait Link: 'static {
     /// # Errors
     /// [`LinkError::Ended`].
     async fn send(&self, frame: &[&[u8]]) -> Result<(), LinkError>;
+
+    /// Like [`Link::send`], but the link may keep `body` after the call to send it without copying. If the link is
+    /// dropped before the peer has received this frame, all undelivered frames may be lost.
+    ///
+    /// # Errors
+    /// [`LinkError::Ended`].
+    async fn send_shared(&self, header: &[u8], body: impl Pieces + Clone + 'static) -> Result<(), LinkError> {
+        let mut frame = body.pieces();
+        frame.insert(0, header);
+        self.send(&frame).await
+    }
 
     /// The next frame. Its memory grows as its bytes come. Given up, it has taken nothing.
     ///

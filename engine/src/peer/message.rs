@@ -7,11 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use smallvec::{SmallVec, smallvec};
 
-/// A payload spread over several buffers, which stay valid for the lifetime of this value.
-pub trait Pieces {
-    /// Returns the buffers in order. Every call must return the same ones.
-    fn pieces(&self) -> SmallVec<[&[u8]; 32]>;
-}
+pub use crate::io::Pieces;
 
 /// An encoded message for another broker, or a part of one. Clones share the bytes.
 #[derive(Clone)]
@@ -81,6 +77,12 @@ impl OutboundMessage {
         }
         pieces.retain(|piece| !piece.is_empty());
         pieces
+    }
+}
+
+impl Pieces for OutboundMessage {
+    fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
+        OutboundMessage::pieces(self)
     }
 }
 

@@ -22,10 +22,12 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::memory::region_bytes;
 use crate::pool::{POOL_BYTES_MIN, Pool};
-use crate::ring::{self, Ring, Sleep};
+use crate::ring::{self, PinnedSends, Ring, Sleep};
 use crate::watchdog::with_watch;
 
-pub use crate::ring::{Readiness, RingKind, spawn};
+pub use crate::ring::{
+    IoCounter, Readiness, RingKind, ZeroCopyMode, ZeroCopySender, spawn, zero_copy_pinned_bytes,
+};
 pub use async_task::Task;
 
 /// "Off": no executor runs that long without a visit to its rings.
@@ -78,9 +80,11 @@ pub struct ExecutorSettings {
     pub cpu: Cpu,
     /// I/O memory in bytes, rounded up to whole buffers; resident for as long as it runs.
     pub pool_bytes: usize,
-    /// How long an idle executor polls before it sleeps. Zero on a machine whose cores are
-    /// shared; 20-50 us shorten a hop between cores from 57 to 7 us and cost idle CPU.
-    pub spin_before_park: Duration,
+    /// How long an idle executor polls before it sleeps. Ignored on glommio's rings, because glommio can go idle
+    /// with runnable tasks, and polling would delay them.
+    pub busy_poll: Duration,
+    /// When its connections use zero-copy sends.
+    pub zero_copy: ZeroCopyMode,
     /// Its ring; by default what this kernel gets.
     pub ring: RingKind,
 }
@@ -91,7 +95,8 @@ impl Default for ExecutorSettings {
             name: "shard".to_owned(),
             cpu: Cpu::Unbound,
             pool_bytes: 32 * 1024 * 1024,
-            spin_before_park: Duration::ZERO,
+            busy_poll: Duration::ZERO,
+            zero_copy: ZeroCopyMode::Auto,
             ring: RingKind::of_kernel(),
         }
     }
@@ -201,10 +206,7 @@ where
         .preempt_timer(PREEMPT_NEVER)
         .blocking_thread_pool_placement(PoolPlacement::Unbound(BLOCKING_THREADS));
     let builder = match settings.ring {
-        RingKind::Glommio => builder
-            .io_memory(region_bytes(pool_bytes))
-            .ring_depth(GLOMMIO_RING_DEPTH)
-            .spin_before_park(settings.spin_before_park),
+        RingKind::Glommio => builder.io_memory(region_bytes(pool_bytes)).ring_depth(GLOMMIO_RING_DEPTH),
         RingKind::Own | RingKind::Plain => builder,
     };
     let (report, reported) = mpsc::channel();
@@ -218,7 +220,9 @@ where
                     return None;
                 }
             };
-            let opened = Ring::open(settings.spin_before_park, settings.ring)
+            // `make` has pinned this thread. Allocate only now, so that the ring and the pool are on its NUMA node.
+            let pinned = PinnedSends::new(settings.zero_copy, pool_bytes);
+            let opened = Ring::open(settings.ring, settings.busy_poll, pinned)
                 .and_then(|ring| Pool::make(pool_bytes, &ring).map(|registered| (ring, registered)));
             let (ring, registered) = match opened {
                 Ok(opened) => opened,

@@ -33,6 +33,8 @@ pub struct CoreReport {
     pub receive_bytes: usize,
     /// Log memory held by replies, bytes.
     pub lease_bytes: usize,
+    /// Bytes of zero-copy sends that the kernel has not released.
+    pub zero_copy_pinned_bytes: usize,
     /// Disk operations under way.
     pub disk_ops: usize,
     /// Requests that wait for a commit.
@@ -110,12 +112,14 @@ impl AdminState {
         report.busy_nanos = thread_cpu_nanos();
         report.counters.clear();
         report.counters.extend(core.counters.all());
+        report.counters.extend(store::runtime::IoCounter::all());
         let suppressed = core.context.log_limiter.suppressed_total();
         report.counters.push(("log_lines_suppressed", "Log lines dropped by rate limiting.", suppressed));
         report.closed = std::array::from_fn(|i| core.counters.closed[i].get());
         report.connections = connections;
         report.receive_bytes = core.buffers.held();
         report.lease_bytes = core.leases.held() + core.copy_budget.held();
+        report.zero_copy_pinned_bytes = store::runtime::zero_copy_pinned_bytes();
         report.disk_ops = store::ops_in_flight();
         report.commit_waiters = core.purgatory.waiting_for_commit();
         report.mails_waiting = core.context.mailbox.queued();

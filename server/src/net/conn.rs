@@ -12,7 +12,7 @@ use engine::base::{Instant, Signal};
 use store::runtime::spawn;
 
 use super::Net;
-use super::socket::{AnySocket, Socket};
+use super::socket::{AnySocket, RingSocket, Socket};
 use crate::runtime::{Client, CloseReason, Outbox, OutboxSocket, begin_work, clock, fair, is_writing};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,6 +52,8 @@ pub(super) struct Conn {
     phase: Cell<ConnectionPhase>,
     closed: Signal,
     blocked: Cell<bool>,
+    /// While zero-copy sends pin buffers: the position that the client has acknowledged, and when it was first seen.
+    acknowledged: Cell<Option<(u64, Instant)>>,
     pub(super) marks: ConnectionActivity,
 }
 
@@ -79,7 +81,7 @@ pub(super) struct ConnectionActivity {
 
 impl Conn {
     pub(super) fn new(net: &Rc<Net>, socket: AnySocket, client: Client) -> Rc<Conn> {
-        let now = clock::now().mono;
+        let now = clock::monotonic();
         let conn = Rc::new(Conn {
             net: net.clone(),
             socket,
@@ -89,6 +91,7 @@ impl Conn {
             phase: Cell::new(ConnectionPhase::Open),
             closed: Signal::new(),
             blocked: Cell::new(false),
+            acknowledged: Cell::new(None),
             marks: ConnectionActivity {
                 active_at: Cell::new(now),
                 frame_since: Cell::new(Some(now)),
@@ -112,7 +115,23 @@ impl Conn {
 
     /// Whether nothing is being received, worked on or sent.
     pub(super) fn is_quiet(&self) -> bool {
-        !self.marks.busy.get() && self.out.is_empty()
+        !self.marks.busy.get() && self.out.is_empty() && self.acknowledged.get().is_none()
+    }
+
+    /// Samples the client's progress on pinned buffers, and returns the time at which it last made any.
+    pub(super) fn sample_pinned_progress(&self, now: Instant) -> Option<Instant> {
+        let position = self.socket.plaintext().and_then(RingSocket::acknowledged_while_pinned);
+        if position != self.acknowledged.get().map(|(position, _)| position) {
+            self.acknowledged.set(position.map(|position| (position, now)));
+        }
+        self.acknowledged.get().map(|(_, since)| since)
+    }
+
+    /// Waits until the client has acknowledged all zero-copy sends, or [`Conn::close_now`] is called.
+    pub(super) async fn until_released(&self) {
+        if let Some(socket) = self.socket.plaintext() {
+            socket.until_released().await;
+        }
     }
 
     pub(super) async fn until_closed(&self) {
@@ -127,13 +146,22 @@ impl Conn {
             return;
         }
         if self.out.is_empty() {
-            self.close_now(reason);
+            self.close_gracefully(reason);
         } else {
             self.phase.set(ConnectionPhase::Ending(reason));
         }
     }
 
+    /// Closes the connection and frees its responses without waiting for the client.
     pub(super) fn close_now(&self, reason: CloseReason) {
+        if let Some(socket) = self.socket.plaintext() {
+            socket.reset_if_pinned();
+        }
+        self.close_gracefully(reason);
+    }
+
+    /// Closes the connection, but lets the kernel deliver the bytes that the socket has accepted.
+    fn close_gracefully(&self, reason: CloseReason) {
         if self.is_closed() {
             return;
         }
@@ -170,7 +198,8 @@ impl Conn {
                 self.blocked.set(true);
                 return Ok(SendOutcome::Enough);
             }
-            match self.out.gather(most, |parts| self.socket.send(parts)) {
+            let sent = self.try_send_zero_copy(most).map(Ok);
+            match sent.or_else(|| self.out.gather(most, |parts| self.socket.send(parts))) {
                 None => break,
                 Some(Ok(n)) => {
                     self.note_sent(n);
@@ -178,7 +207,7 @@ impl Conn {
                 }
                 Some(Err(e)) if e.kind() == ErrorKind::WouldBlock => {
                     self.blocked.set(true);
-                    self.marks.blocked_since.set(Some(clock::now().mono));
+                    self.marks.blocked_since.set(Some(clock::monotonic()));
                     return Ok(SendOutcome::Blocked);
                 }
                 Some(Err(e)) if e.kind() == ErrorKind::Interrupted => {}
@@ -188,9 +217,13 @@ impl Conn {
         if let ConnectionPhase::Ending(reason) = self.phase.get()
             && self.out.is_empty()
         {
-            self.close_now(reason);
+            self.close_gracefully(reason);
         }
         Ok(SendOutcome::All)
+    }
+
+    fn try_send_zero_copy(&self, bytes_max: usize) -> Option<usize> {
+        self.socket.plaintext()?.try_send_zero_copy(self.out.queued_bytes(), || self.out.share(bytes_max))
     }
 
     fn note_sent(&self, n: usize) {
@@ -209,7 +242,7 @@ impl Conn {
             let work = begin_work();
             let sent = match written {
                 Ok(n) => {
-                    self.marks.active_at.set(clock::now().mono);
+                    self.marks.active_at.set(clock::monotonic());
                     self.marks.blocked_since.set(None);
                     self.note_sent(n);
                     self.blocked.set(false);
@@ -227,10 +260,12 @@ impl Conn {
     }
 
     fn poll_write_front(&self, cx: &mut Context<'_>) -> Poll<std::io::Result<usize>> {
-        // Nothing left: closed meanwhile.
-        self.out
-            .gather(sent_at_once_max(), |parts| self.socket.poll_send(cx, parts))
-            .unwrap_or(Poll::Ready(Ok(0)))
+        let bytes_max = sent_at_once_max();
+        if let Some(bytes) = self.try_send_zero_copy(bytes_max) {
+            return Poll::Ready(Ok(bytes));
+        }
+        // The outbox is empty only if the connection has closed.
+        self.out.gather(bytes_max, |parts| self.socket.poll_send(cx, parts)).unwrap_or(Poll::Ready(Ok(0)))
     }
 }
 

@@ -101,7 +101,7 @@ impl Net {
     /// Ends when the last connection is gone; at `deadline` the rest is cut.
     pub async fn drained(&self, deadline: Instant) {
         const LOOK_EVERY: Duration = Duration::from_millis(5);
-        while self.connections() > 0 && clock::now().mono < deadline {
+        while self.connections() > 0 && clock::monotonic() < deadline {
             sleep(LOOK_EVERY).await;
         }
         self.each(|conn| conn.close_now(CloseReason::Stopping));

@@ -63,6 +63,8 @@ pub(super) async fn serve<S: Service<CoreRuntime>>(
     conn.end(if conn.net.is_draining() { CloseReason::Stopping } else { reason });
     conn.clone().flush();
     conn.until_closed().await;
+    // The connection stays subject to limits and timeouts while it pins memory.
+    conn.until_released().await;
     ConnectionEnd::Closed
 }
 
@@ -97,7 +99,7 @@ async fn greet(
         None => None,
         Some(certificate) => Some(encryption.who(&certificate, client.peer.ip()).ok_or(CloseReason::Login)?),
     };
-    conn.marks.frame_since.set(Some(clock::now().mono));
+    conn.marks.frame_since.set(Some(clock::monotonic()));
     Ok(Client { identity: known, ..client })
 }
 
@@ -138,6 +140,7 @@ async fn read_frames<S: Service<CoreRuntime>>(
                     if let FrameOutcome::MigrateTo(home) = handled {
                         conn.clone().flush();
                         conn.out.until_empty().await;
+                        conn.until_released().await;
                         if conn.is_closed() || conn.net.is_draining() {
                             return Ok(None);
                         }
@@ -174,7 +177,7 @@ async fn read_frames<S: Service<CoreRuntime>>(
             };
         conn.clone().flush();
         marks.busy.set(false);
-        let now = clock::now().mono;
+        let now = clock::monotonic();
         marks.active_at.set(now);
         if !inbox.bytes().is_empty() && marks.frame_since.get().is_none() {
             marks.frame_since.set(Some(now));
@@ -204,7 +207,7 @@ async fn discard(conn: &Rc<Conn>, inbox: &mut Inbox, mut left: usize) -> Result<
         if left == 0 {
             return Ok(true);
         }
-        conn.marks.active_at.set(clock::now().mono);
+        conn.marks.active_at.set(clock::monotonic());
         // They are held by nobody, so they are in nobody's way.
         conn.marks.frame_bytes.set(LENGTH_BYTES);
         let n = inbox.fill(conn, LENGTH_BYTES).await?;

@@ -8,7 +8,7 @@
 //! | a new connection without a request, or without its login | `net.first_frame_ms` | |
 //! | a request of which nothing comes | `net.frame_ms` | two seconds |
 //! | a request that comes slowly | | at 1 MiB a second (8 KiB if one has all the room); of several large ones the least complete goes, one at each look, so that the others arrive |
-//! | answers that nobody takes | `net.send_stall_ms` | two seconds |
+//! | a blocked send, or a zero-copy send that is not acknowledged | `net.send_stall_ms` | two seconds |
 //! | nothing at all | `connections.max.idle.ms` | |
 
 use std::rc::Rc;
@@ -44,8 +44,8 @@ enum TimeoutKind {
     Slow,
     /// The same, for the room that large requests share.
     InTheWay,
-    /// Its client takes no answers.
-    Deaf,
+    /// The client does not read its responses.
+    StalledReader,
     /// It has been without traffic.
     Idle,
 }
@@ -54,7 +54,7 @@ impl TimeoutKind {
     fn reason(self) -> CloseReason {
         match self {
             TimeoutKind::Silent | TimeoutKind::Slow | TimeoutKind::InTheWay => CloseReason::SlowFrame,
-            TimeoutKind::Deaf => CloseReason::SlowReader,
+            TimeoutKind::StalledReader => CloseReason::SlowReader,
             TimeoutKind::Idle => CloseReason::Idle,
         }
     }
@@ -68,7 +68,7 @@ impl TimeoutKind {
             TimeoutKind::Slow | TimeoutKind::InTheWay => Some(
                 "the request arrives too slowly while other connections wait for memory (net.receive_bytes)",
             ),
-            TimeoutKind::Deaf => Some("the client is not reading its responses (net.send_stall_ms)"),
+            TimeoutKind::StalledReader => Some("the client is not reading its responses (net.send_stall_ms)"),
             TimeoutKind::Idle => None,
         }
     }
@@ -79,7 +79,7 @@ impl Net {
     pub async fn run_sweep(self: Rc<Self>) {
         loop {
             sleep(SWEEP_EVERY).await;
-            let now = clock::now().mono;
+            let now = clock::monotonic();
             let mut late: Vec<(Rc<Conn>, TimeoutKind)> = {
                 let conns = self.conns.borrow();
                 conns.iter().filter_map(|(_, c)| self.late(c, now).map(|why| (c.clone(), why))).collect()
@@ -100,17 +100,24 @@ impl Net {
         }
     }
 
+    fn send_stall_limit(&self) -> Duration {
+        let limit = self.settings.send_stall;
+        let is_memory_short = self.leases.is_under_pressure() || self.buffers.has_response_backlog();
+        if is_memory_short { limit.min(PATIENCE_WHEN_TIGHT) } else { limit }
+    }
+
     /// Why this connection must go now, if it must.
     fn late(&self, conn: &Conn, now: Instant) -> Option<TimeoutKind> {
         let (settings, marks) = (&self.settings, &conn.marks);
         if marks.stranger_since.get().is_some_and(|since| now.since(since) > settings.first_frame) {
             return Some(TimeoutKind::Silent);
         }
-        if let Some(since) = marks.blocked_since.get() {
-            let tight = self.leases.is_under_pressure() || self.buffers.has_response_backlog();
-            let limit =
-                if tight { settings.send_stall.min(PATIENCE_WHEN_TIGHT) } else { settings.send_stall };
-            return (now.since(since) > limit).then_some(TimeoutKind::Deaf);
+        let send_waits = [marks.blocked_since.get(), conn.sample_pinned_progress(now)];
+        if send_waits.into_iter().flatten().any(|since| now.since(since) > self.send_stall_limit()) {
+            return Some(TimeoutKind::StalledReader);
+        }
+        if marks.blocked_since.get().is_some() {
+            return None;
         }
         let still_for = now.since(marks.active_at.get());
         if let Some(since) = marks.frame_since.get() {

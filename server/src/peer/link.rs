@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::task::{Context, Poll, ready};
 
-use engine::io::{Link, LinkError};
+use engine::io::{Link, LinkError, Pieces};
 use engine::peer::{PART_BYTES_MAX, PART_HEADER_BYTES};
 use smallvec::SmallVec;
 
@@ -75,6 +75,67 @@ impl PeerLink {
             _ => Ok(()),
         }
     }
+
+    /// Sends `prefix` and `body`. Each send first calls `try_zero_copy` with the number of bytes sent so far.
+    async fn send_all(
+        &self,
+        prefix: &[u8],
+        body: &[&[u8]],
+        try_zero_copy: impl Fn(usize) -> Option<usize>,
+    ) -> Result<(), LinkError> {
+        self.greeted().await?;
+        let mut guard = SendCancelGuard { socket: &self.socket, waits: false };
+        let parts = std::iter::once(prefix).chain(body.iter().copied());
+        let mut parts: SmallVec<[IoSlice<'_>; 16]> =
+            parts.filter(|part| !part.is_empty()).map(IoSlice::new).collect();
+        let (mut unsent, mut sent) = (parts.as_mut_slice(), 0);
+        while !unsent.is_empty() {
+            let send = poll_fn(|cx| {
+                if let Some(bytes) = try_zero_copy(sent) {
+                    return Poll::Ready(Ok(bytes));
+                }
+                let polled = self.socket.poll_send(cx, &unsent[..unsent.len().min(PARTS_MAX)]);
+                guard.waits |= polled.is_pending();
+                polled
+            });
+            match send.await {
+                Ok(bytes) => {
+                    IoSlice::advance_slices(&mut unsent, bytes);
+                    sent += bytes;
+                }
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(_) => return Err(LinkError::Ended),
+            }
+        }
+        guard.waits = false;
+        Ok(())
+    }
+}
+
+fn encode_length(bytes: usize) -> [u8; LENGTH_BYTES] {
+    u32::try_from(bytes).expect("a frame has less than 4 GiB").to_be_bytes()
+}
+
+/// A frame's length and header.
+type FramePrefix = SmallVec<[u8; 32]>;
+
+/// The remainder of a frame after its first `sent` bytes.
+struct UnsentFrame<B> {
+    prefix: FramePrefix,
+    body: B,
+    sent: usize,
+}
+
+impl<B: Pieces> Pieces for UnsentFrame<B> {
+    fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
+        let mut skip = self.sent;
+        let pieces = std::iter::once(&self.prefix[..]).chain(self.body.pieces()).map(|piece| {
+            let skipped = skip.min(piece.len());
+            skip -= skipped;
+            &piece[skipped..]
+        });
+        pieces.filter(|piece| !piece.is_empty()).collect()
+    }
 }
 
 impl Link for PeerLink {
@@ -95,28 +156,20 @@ impl Link for PeerLink {
     }
 
     async fn send(&self, frame: &[&[u8]]) -> Result<(), LinkError> {
-        self.greeted().await?;
-        let bytes: usize = frame.iter().map(|part| part.len()).sum();
-        let length = u32::try_from(bytes).expect("a frame has less than 4 GiB").to_be_bytes();
-        let mut torn = SendCancelGuard { socket: &self.socket, waits: false };
-        let parts = std::iter::once(length.as_slice()).chain(frame.iter().copied());
-        let mut parts: SmallVec<[IoSlice<'_>; 16]> =
-            parts.filter(|part| !part.is_empty()).map(IoSlice::new).collect();
-        let mut left = parts.as_mut_slice();
-        while !left.is_empty() {
-            let sent = poll_fn(|cx| {
-                let polled = self.socket.poll_send(cx, &left[..left.len().min(PARTS_MAX)]);
-                torn.waits |= polled.is_pending();
-                polled
-            });
-            match sent.await {
-                Ok(n) => IoSlice::advance_slices(&mut left, n),
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(_) => return Err(LinkError::Ended),
-            }
-        }
-        torn.waits = false;
-        Ok(())
+        let length = encode_length(frame.iter().map(|part| part.len()).sum());
+        self.send_all(&length, frame, |_| None).await
+    }
+
+    async fn send_shared(&self, header: &[u8], body: impl Pieces + Clone + 'static) -> Result<(), LinkError> {
+        let pieces = body.pieces();
+        let bytes = header.len() + pieces.iter().map(|piece| piece.len()).sum::<usize>();
+        let mut prefix = FramePrefix::from_slice(&encode_length(bytes));
+        prefix.extend_from_slice(header);
+        let try_zero_copy = |sent| {
+            let unsent = || UnsentFrame { prefix: prefix.clone(), body: body.clone(), sent };
+            self.socket.plaintext()?.try_send_zero_copy(LENGTH_BYTES + bytes - sent, unsent)
+        };
+        self.send_all(&prefix, &pieces, try_zero_copy).await
     }
 
     async fn receive(&self, bytes_max: usize) -> Result<Vec<u8>, LinkError> {

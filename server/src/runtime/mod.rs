@@ -12,6 +12,7 @@ pub(crate) mod connection_log;
 mod executor;
 mod moving;
 
+pub use engine::io::Pieces;
 pub use engine::node::{
     AuthenticatedClient, Client, ClientSecurity, CloseReason, Counters, DirectoryStatus, FrameOutcome,
     Histograms, LastWrite, LeaseBudget, OutboxSocket, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL,

@@ -75,14 +75,17 @@ impl Broker {
         until(&format!("broker {} says {what:?} {times} times", self.id), || self.said(what) >= times);
     }
 
+    pub(crate) fn pid(&self) -> rustix::process::Pid {
+        rustix::process::Pid::from_child(&self.process)
+    }
+
     pub(crate) fn kill(&mut self) {
         self.process.kill().expect("it runs");
         self.process.wait().expect("it ends");
     }
 
     pub(crate) fn stop(mut self) {
-        let pid = rustix::process::Pid::from_child(&self.process);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("it runs");
+        rustix::process::kill_process(self.pid(), rustix::process::Signal::TERM).expect("it runs");
         assert!(self.process.wait().expect("it ends").success());
     }
 

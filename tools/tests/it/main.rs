@@ -26,3 +26,4 @@ mod ringlog;
 mod secured_brokers;
 mod serve;
 mod serve_settings;
+mod zero_copy;

@@ -5,6 +5,7 @@
 //! | `client` | client identity, and the trait that processes request frames |
 //! | `outbox` | the queue that sends a connection's responses in request order |
 //! | `reply` | one encoded response frame |
+//! | `shared_reply` | responses that zero-copy sends keep alive |
 //! | `part` | one contiguous byte range of a response |
 //! | `piece` | record bytes in a response, usually sent without copying |
 //! | `buffers` | buffer pools and their memory budget |
@@ -18,4 +19,5 @@ pub(crate) mod outbox;
 pub(crate) mod part;
 pub(crate) mod piece;
 pub(crate) mod reply;
+mod shared_reply;
 pub(crate) mod slots;

@@ -14,13 +14,15 @@ use smallvec::SmallVec;
 
 use super::buffers::Buffers;
 use super::reply::Reply;
+use super::shared_reply::{QueuedReply, ReplySlice, SharedReplies};
 use crate::base::{Instant, Signal};
+use crate::io::Pieces;
 use crate::node::limits::{IN_FLIGHT_REQUESTS_MAX, REPLY_BYTES_MAX};
 use crate::node::measure::counters::CloseReason;
 use crate::node::measure::stages::ResponseTiming;
 
-/// The maximum number of slices in one vectored send.
-const PARTS_MAX: usize = 64;
+/// The maximum number of slices in one vectored send. Each batch in memory is a slice, so small batches need many.
+const PARTS_MAX: usize = 256;
 
 /// A reserved position in a connection's response order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +47,7 @@ pub struct Outbox<P> {
 }
 
 struct ResponseQueue<P> {
-    slots: VecDeque<Option<Reply<P>>>,
+    slots: VecDeque<Option<QueuedReply<P>>>,
     /// The sequence number of the front slot.
     first: u64,
     /// The next unsent byte of the front response is at `offset` within this part.
@@ -62,6 +64,28 @@ impl<P> Default for ResponseQueue<P> {
             part: Default::default(),
             offset: Default::default(),
             bytes: Default::default(),
+        }
+    }
+}
+
+impl<P: AsRef<[u8]> + Clone + 'static> ResponseQueue<P> {
+    /// Visits the slices of the next send, up to [`PARTS_MAX`] slices and `bytes_max` bytes.
+    fn visit_ready<'a>(&'a self, bytes_max: usize, mut visit: impl FnMut(ReplySlice, &'a [u8])) {
+        let (mut slices_left, mut bytes_left) = (PARTS_MAX, bytes_max);
+        let (mut first_part, mut offset) = (self.part, self.offset);
+        for (index, reply) in self.slots.iter().map_while(Option::as_ref).enumerate() {
+            for part in first_part..reply.parts() {
+                let rest = &reply.part(part)[offset..];
+                let len = rest.len().min(bytes_left);
+                visit(ReplySlice { reply: index, part, range: offset..offset + len }, &rest[..len]);
+                offset = 0;
+                slices_left -= 1;
+                bytes_left -= len;
+                if slices_left == 0 || bytes_left == 0 {
+                    return;
+                }
+            }
+            first_part = 0;
         }
     }
 }
@@ -126,7 +150,7 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         queue.bytes += reply.bytes();
         self.buffers.add_unsent(reply.encoded_bytes());
         let index = (slot.0 - queue.first) as usize;
-        let before = queue.slots[index].replace(reply);
+        let before = queue.slots[index].replace(QueuedReply::Owned(reply));
         assert!(before.is_none(), "slot {slot:?} was completed twice");
     }
 
@@ -203,28 +227,34 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
         }
     }
 
-    /// Calls `send` with the bytes that are ready: at most 64 slices and `bytes_max` bytes, which must be at least 1.
+    /// Calls `send` with the bytes that are ready: at most 256 slices and `bytes_max` bytes, which must be at least 1.
     /// Returns `None` if nothing is ready.
     pub fn gather<T>(&self, bytes_max: usize, send: impl FnOnce(&[IoSlice<'_>]) -> T) -> Option<T> {
         let queue = self.queue.borrow();
         let mut iov: SmallVec<[IoSlice<'_>; PARTS_MAX]> = SmallVec::new();
-        let mut bytes = 0;
-        let (mut part, mut offset) = (queue.part, queue.offset);
-        'full: for slot in &queue.slots {
-            let Some(reply) = slot else { break };
-            for index in part..reply.parts() {
-                let rest = &reply.part(index)[offset..];
-                let rest = &rest[..rest.len().min(bytes_max - bytes)];
-                offset = 0;
-                iov.push(IoSlice::new(rest));
-                bytes += rest.len();
-                if iov.len() == PARTS_MAX || bytes == bytes_max {
-                    break 'full;
-                }
-            }
-            part = 0;
-        }
+        queue.visit_ready(bytes_max, |_, bytes| iov.push(IoSlice::new(bytes)));
         (!iov.is_empty()).then(|| send(&iov))
+    }
+
+    /// Returns the same bytes as [`Outbox::gather`], in a form that stays valid after they are consumed or the
+    /// connection closes.
+    pub fn share(&self, bytes_max: usize) -> impl Pieces + use<P> {
+        let mut queue = self.queue.borrow_mut();
+        let mut slices = Vec::new();
+        queue.visit_ready(bytes_max, |slice, _| slices.push(slice));
+        let count = slices.last().map_or(0, |slice| slice.reply + 1);
+        let replies = queue.slots.iter_mut().take(count).map(|slot| {
+            let reply = slot.take().expect("only complete responses are ready").into_shared();
+            *slot = Some(QueuedReply::Shared(reply.clone()));
+            reply
+        });
+        SharedReplies { replies: replies.collect(), slices }
+    }
+
+    /// Returns the total size of the completed responses that are not fully sent.
+    #[must_use]
+    pub fn queued_bytes(&self) -> usize {
+        self.queue.borrow().bytes
     }
 
     /// Consumes `sent` bytes after a send, and calls `on_sent` for each timed response that is now fully sent.
@@ -252,7 +282,9 @@ impl<P: AsRef<[u8]> + Clone + 'static> Outbox<P> {
                 queue.bytes -= reply.bytes();
                 unsent += reply.encoded_bytes();
                 reply.stages().iter().for_each(&mut on_sent);
-                reply.recycle(&self.buffers);
+                if let Some(reply) = reply.into_owned() {
+                    reply.recycle(&self.buffers);
+                }
             }
         }
         drop(queue);

@@ -53,8 +53,7 @@ impl FallbackScheduler {
     pub(super) fn take(&mut self, ring: &Ring, cx: &mut Context<'_>) {
         ring.timers.wake();
         tasks::go_on();
-        tasks::run(TURN);
-        let now = Instant::now();
+        let now = tasks::run(TURN);
         let next = if tasks::are_ready() { Some(now + NEXT_LOOK) } else { ring.timers.next() };
         if let Some(at) = next.filter(|_| next != self.set_for) {
             self.timer.reset(at.saturating_duration_since(now));

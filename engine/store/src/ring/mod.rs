@@ -8,6 +8,8 @@
 //! |---|---|
 //! | `uring` | submissions and completions |
 //! | `ops` | in-flight operations and their buffers |
+//! | `zero_copy` | zero-copy socket sends and their pinned buffers |
+//! | `counters` | wake-up and send counters |
 //! | `tasks` | tasks and cross-thread wakeups |
 //! | `timers` | the timer queue |
 //! | `glommio_bridge` | passes control and work between this scheduler and glommio |
@@ -19,6 +21,7 @@
 //! - An operation's resources live until the kernel completes it, even if the caller has dropped its future.
 //! - When a time slice ends, the ring is polled before any more tasks run.
 
+mod counters;
 mod fallback;
 mod glommio_bridge;
 mod kind;
@@ -26,6 +29,7 @@ mod ops;
 mod tasks;
 mod timers;
 mod uring;
+mod zero_copy;
 
 use std::cell::{RefCell, RefMut};
 use std::os::fd::{OwnedFd, RawFd};
@@ -35,6 +39,7 @@ use std::time::{Duration, Instant};
 use rustix::event::{EventfdFlags, eventfd};
 use slab::Slab;
 
+pub use counters::IoCounter;
 pub(crate) use glommio_bridge::{blocking, host, is_linked, unattended};
 pub use kind::RingKind;
 pub use ops::Readiness;
@@ -42,6 +47,8 @@ pub(crate) use ops::{InFlightGuard, in_flight};
 pub use tasks::spawn;
 pub(crate) use tasks::{take_step, turn_is_over, visit};
 pub(crate) use timers::Sleep;
+pub(crate) use zero_copy::PinnedSends;
+pub use zero_copy::{ZeroCopyMode, ZeroCopySender, zero_copy_pinned_bytes};
 
 use ops::Op;
 use timers::Timers;
@@ -62,6 +69,10 @@ const GUEST_WAITS_MAX: Duration = Duration::from_millis(2);
 /// waking cost as much. A core that is waiting for the disk never spins.
 const NAP: Duration = Duration::from_micros(20);
 
+fn first_turn() -> Duration {
+    if in_flight() == 0 { FIRST_TURN } else { TURN }
+}
+
 thread_local! {
     static HERE: RefCell<Option<Rc<Ring>>> = const { RefCell::new(None) };
 }
@@ -72,18 +83,23 @@ pub(crate) struct Ring {
     /// `None` where the core has glommio's.
     uring: Option<RefCell<Uring>>,
     ops: RefCell<Slab<Op>>,
+    pinned: PinnedSends,
     timers: Timers,
     /// What the kernel has done, on its way to who waits for it.
     done: RefCell<Vec<RingCompletion>>,
-    /// How long an idle core looks before it sleeps.
-    spin: Duration,
+    /// How long an idle core polls before it sleeps.
+    busy_poll: Duration,
     /// Where glommio is to hear of wakes from other threads, until it does.
     wakes: RefCell<Option<OwnedFd>>,
 }
 
 impl Ring {
     /// Sets up the ring of this thread.
-    pub(crate) fn open(spin: Duration, kind: RingKind) -> std::io::Result<Rc<Ring>> {
+    pub(crate) fn open(
+        kind: RingKind,
+        busy_poll: Duration,
+        pinned: PinnedSends,
+    ) -> std::io::Result<Rc<Ring>> {
         let uring = match kind {
             RingKind::Own => Some(Uring::open()?),
             RingKind::Plain => Some(Uring::open_plain()?),
@@ -98,7 +114,8 @@ impl Ring {
             ops: RefCell::default(),
             timers: Timers::default(),
             done: RefCell::default(),
-            spin,
+            pinned,
+            busy_poll,
             wakes: RefCell::new(heard),
         });
         tasks::begin(told, ring.uring.is_none());
@@ -148,11 +165,15 @@ impl Ring {
         self.uring().watch_guest(guest);
         let entered = Instant::now();
         let mut idle_since = entered;
-        let mut looks_for = self.spin;
+        let mut worked_at = entered;
+        let mut nap = Duration::ZERO;
         let mut turn = TURN;
         loop {
-            tasks::run(std::mem::replace(&mut turn, TURN));
-            let now = Instant::now();
+            let has_work = tasks::are_ready();
+            let now = tasks::run(std::mem::replace(&mut turn, TURN));
+            if has_work {
+                worked_at = now;
+            }
             let guests_turn = glommio_bridge::is_at_work().then(|| entered + GUEST_WAITS_MAX);
             if glommio_bridge::is_called() || guests_turn.is_some_and(|at| at <= now) {
                 // What the tasks have asked for is on its way meanwhile.
@@ -161,18 +182,27 @@ impl Ring {
             if tasks::are_ready() {
                 idle_since = now;
                 self.look(None);
-            } else if now - idle_since < looks_for {
+            } else if now - worked_at < self.busy_poll {
+                self.poll_while_idle();
+                turn = first_turn();
+            } else if now - idle_since < nap {
                 self.look(None);
             } else {
                 let wake = self.timers.next().into_iter().chain(guests_turn).min();
                 self.look(Some(wake.map_or(Duration::MAX, |at| at.saturating_duration_since(now))));
                 let woken = Instant::now();
-                looks_for = if woken - idle_since < NAP { NAP.max(self.spin) } else { self.spin };
+                nap = if woken - idle_since < NAP { NAP } else { Duration::ZERO };
                 idle_since = woken;
-                if in_flight() == 0 {
-                    turn = FIRST_TURN;
-                }
+                turn = first_turn();
             }
+        }
+    }
+
+    fn poll_while_idle(&self) {
+        self.look(None);
+        if in_flight() > 0 && !tasks::are_ready() {
+            // The kernel threads that write and flush for this core may need its CPU.
+            std::thread::yield_now();
         }
     }
 
@@ -181,7 +211,7 @@ impl Ring {
     fn look(&self, wait: Option<Duration>) {
         let mut done = self.done.take();
         self.uring().enter(wait, &mut done);
-        for RingCompletion { who, result } in done.drain(..) {
+        for RingCompletion { who, result, .. } in done.drain(..) {
             match who {
                 CompletionTarget::Nobody => {}
                 CompletionTarget::Guest => glommio_bridge::call(),
@@ -190,6 +220,7 @@ impl Ring {
                     self.hear_wakes();
                 }
                 CompletionTarget::Op(slot) => ops::complete(&self.ops, slot, result),
+                CompletionTarget::Send(slot) => self.pinned.release(slot, result),
             }
         }
         self.done.replace(done);

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use async_task::{Runnable, Task};
 
+use super::counters::IoCounter;
 use super::glommio_bridge;
 
 /// Where other threads leave the tasks of a core that they have woken.
@@ -88,17 +89,19 @@ pub fn spawn<T: 'static>(job: impl Future<Output = T> + 'static) -> Task<T> {
     task
 }
 
-/// Runs tasks until none is ready, or the turn is over.
-pub(super) fn run(turn: Duration) {
-    let now = Instant::now();
+/// Runs tasks until none is ready, or the turn is over. Returns the current time, which saves the caller a clock read.
+pub(super) fn run(turn: Duration) -> Instant {
+    let mut now = Instant::now();
     THIS_TURN.set(Some((now, now + turn)));
     STEPPED.set(false);
     while let Some(task) = READY.with_borrow_mut(VecDeque::pop_front) {
         task.run();
-        if turn_is_over(Instant::now()) {
-            return;
+        now = Instant::now();
+        if turn_is_over(now) {
+            break;
         }
     }
+    now
 }
 
 /// This turn lasts no longer than that.
@@ -149,6 +152,7 @@ pub(super) fn with_wakes<T>(job: impl FnOnce(BorrowedFd<'_>) -> T) -> Option<T> 
 
 /// Takes over what other threads have woken.
 pub(super) fn take_woken() {
+    IoCounter::RemoteWakeups.add(1);
     let woken = WAKES.with_borrow(|wakes| {
         let wakes = wakes.as_ref()?;
         // Who comes later than this tells again.

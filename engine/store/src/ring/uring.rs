@@ -6,7 +6,9 @@ use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::time::Duration;
 
 use io_uring::types::{Fd, SubmitArgs, Timespec};
-use io_uring::{IoUring, opcode, squeue};
+use io_uring::{IoUring, cqueue, opcode, squeue};
+
+use super::counters::IoCounter;
 
 /// What may be asked with one call.
 const ENTRIES: u32 = 1024;
@@ -25,11 +27,14 @@ pub(super) enum CompletionTarget {
     Tasks,
     /// The operation in this slot.
     Op(usize),
+    /// The zero-copy send in this slot.
+    Send(usize),
 }
 
 const NOBODY: u64 = u64::MAX;
 const GUEST: u64 = u64::MAX - 1;
 const TASKS: u64 = u64::MAX - 2;
+const FIRST_SEND: u64 = 1 << 62;
 
 impl CompletionTarget {
     fn to_bits(self) -> u64 {
@@ -38,6 +43,7 @@ impl CompletionTarget {
             CompletionTarget::Guest => GUEST,
             CompletionTarget::Tasks => TASKS,
             CompletionTarget::Op(slot) => slot as u64,
+            CompletionTarget::Send(slot) => FIRST_SEND + slot as u64,
         }
     }
 
@@ -46,6 +52,7 @@ impl CompletionTarget {
             NOBODY => CompletionTarget::Nobody,
             GUEST => CompletionTarget::Guest,
             TASKS => CompletionTarget::Tasks,
+            FIRST_SEND.. => CompletionTarget::Send((bits - FIRST_SEND) as usize),
             slot => CompletionTarget::Op(slot as usize),
         }
     }
@@ -57,6 +64,7 @@ pub(super) struct RingCompletion {
     pub(super) who: CompletionTarget,
     /// Its value, or minus an errno.
     pub(super) result: i32,
+    flags: u32,
 }
 
 pub(super) struct Uring {
@@ -70,6 +78,8 @@ pub(super) struct Uring {
     /// Where the count of wakes from other threads is read to.
     wakes: Box<u64>,
     watches_guest: bool,
+    /// Completions taken from the kernel that [`Uring::enter`] has not returned yet.
+    completed: Vec<RingCompletion>,
 }
 
 impl Uring {
@@ -91,7 +101,15 @@ impl Uring {
 
     fn new(ring: IoUring, is_plain: bool) -> Uring {
         let (limit, wakes) = (Box::default(), Box::default());
-        Uring { ring, queue: VecDeque::new(), is_plain, limit, wakes, watches_guest: false }
+        Uring {
+            ring,
+            queue: VecDeque::new(),
+            is_plain,
+            limit,
+            wakes,
+            watches_guest: false,
+            completed: Vec::new(),
+        }
     }
 
     pub(super) fn register(&self, regions: &[libc::iovec]) -> bool {
@@ -137,8 +155,35 @@ impl Uring {
         }
     }
 
-    /// Gives the kernel what was asked for and takes what it has done; with a limit it waits for the first of that.
+    /// Submits a non-blocking zero-copy send. Returns its result, and whether [`Uring::enter`] will return a
+    /// notification for `slot`.
+    ///
+    /// # Safety
+    /// The message header must be valid during the call, and the bytes until the notification.
+    pub(super) unsafe fn send_now(&mut self, entry: squeue::Entry, slot: usize) -> (i32, bool) {
+        let target = CompletionTarget::Send(slot);
+        // SAFETY: guaranteed by the caller.
+        unsafe { self.ask(entry, target) };
+        let is_result = |done: &RingCompletion| done.who == target && !cqueue::notif(done.flags);
+        let mut wait = None;
+        loop {
+            self.submit_and_collect(wait);
+            if let Some(index) = self.completed.iter().rposition(is_result) {
+                let done = self.completed.remove(index);
+                return (done.result, cqueue::more(done.flags));
+            }
+            // The send never waits for the peer, but its result is late if the completion queue has overflowed.
+            wait = Some(Duration::MAX);
+        }
+    }
+
+    /// Submits queued operations and appends all completions to `done`. If there are none, waits up to `wait` for one.
     pub(super) fn enter(&mut self, wait: Option<Duration>, done: &mut Vec<RingCompletion>) {
+        self.submit_and_collect(wait.filter(|_| self.completed.is_empty()));
+        done.append(&mut self.completed);
+    }
+
+    fn submit_and_collect(&mut self, wait: Option<Duration>) {
         loop {
             self.fill();
             let result = match wait {
@@ -157,7 +202,7 @@ impl Uring {
             for entry in self.ring.completion() {
                 let who = CompletionTarget::from_bits(entry.user_data());
                 self.watches_guest &= who != CompletionTarget::Guest;
-                done.push(RingCompletion { who, result: entry.result() });
+                self.completed.push(RingCompletion { who, result: entry.result(), flags: entry.flags() });
             }
             if self.queue.is_empty() {
                 return;
@@ -172,6 +217,7 @@ impl Uring {
     }
 
     fn wait(&mut self, limit: Duration) -> io::Result<usize> {
+        IoCounter::Wakeups.add(1);
         if limit == Duration::MAX {
             return self.ring.submit_and_wait(1);
         }

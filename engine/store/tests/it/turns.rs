@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use engine::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
 use futures_util::future::{Either, join_all, poll_immediate, select};
-use store::runtime::{ExecutorSettings, Readiness, RingKind, ring_kind, sleep, spawn, start};
+use store::runtime::{ExecutorSettings, IoCounter, Readiness, RingKind, ring_kind, sleep, spawn, start};
 use store::{DiskSettings, RingDisk, fairness};
 
 use crate::common::{on_executor, real_dir};
@@ -175,4 +175,21 @@ fn writes_go_on_between_the_steps_of_one_task() {
         }
         writes.cancel().await;
     });
+}
+
+#[test]
+fn a_busy_polling_core_sleeps_only_after_its_polling_time() {
+    let sleeps = |busy_poll| {
+        let settings = ExecutorSettings { busy_poll, ring: RingKind::Own, ..ExecutorSettings::default() };
+        let job = || async {
+            for _ in 0..10 {
+                sleep(Duration::from_millis(10)).await;
+            }
+            IoCounter::Wakeups.get() > 0
+        };
+        start(settings, job).expect("an executor").join().expect("it ends")
+    };
+    assert!(sleeps(ExecutorSettings::default().busy_poll));
+    assert!(sleeps(Duration::from_micros(100)));
+    assert!(!sleeps(Duration::from_secs(60)));
 }

@@ -38,6 +38,14 @@ impl AnySocket {
         Ok(AnySocket::Tls(TlsSocket::new(socket, TlsSession::server(keys.current())?)))
     }
 
+    /// Returns the socket unless it uses TLS. Only plaintext connections can send without copying.
+    pub fn plaintext(&self) -> Option<&RingSocket> {
+        match self {
+            AnySocket::Plain(socket) => Some(socket),
+            AnySocket::Tls(_) => None,
+        }
+    }
+
     /// Waits until both ends have agreed on how it is encrypted: the certificate that the other end showed.
     ///
     /// # Errors

@@ -68,7 +68,7 @@ pub trait Socket: Sized + 'static {
     /// The connection for another core. This value may be dropped then without ending it.
     ///
     /// # Errors
-    /// The kernel's: there may be no descriptor left.
+    /// If no descriptor is left, or zero-copy sends still pin this core's buffers.
     fn hand_over(&self) -> io::Result<Self::Moving>;
 
     /// Takes what is there, as far as it fits; 0 at the end of input, however often it is asked.

@@ -4,14 +4,15 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::task::{Context, Poll, ready};
 
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, SocketFlags};
 use socket2::{Domain, Protocol, Type};
-use store::runtime::{Readiness, RingKind, ring_kind};
+use store::runtime::{IoCounter, Readiness, RingKind, ZeroCopySender, ring_kind};
 
 use super::{BoundSocket, Listener, Socket, on_glommio};
+use crate::runtime::Pieces;
 
 /// A listening socket.
 #[derive(Debug)]
@@ -25,7 +26,12 @@ enum Port {
 
 /// A connection.
 #[derive(Debug)]
-pub struct RingSocket(Stream);
+pub struct RingSocket {
+    stream: Stream,
+    zero_copy: ZeroCopySender,
+    /// The bytes that the socket has accepted on this core.
+    sent: Cell<u64>,
+}
 
 #[derive(Debug)]
 enum Stream {
@@ -82,7 +88,7 @@ impl Listener for RingListener {
             }
             Port::Glommio(port) => {
                 let (stream, peer) = port.accept().await?;
-                (RingSocket(Stream::Glommio(stream)), peer)
+                (RingSocket::new(Stream::Glommio(stream)), peer)
             }
         };
         let (Some(peer), Ok(socket)) = (peer, socket.tuned()) else {
@@ -93,6 +99,50 @@ impl Listener for RingListener {
 }
 
 impl RingSocket {
+    fn new(stream: Stream) -> RingSocket {
+        RingSocket { stream, zero_copy: ZeroCopySender::on_this_core(), sent: Cell::new(0) }
+    }
+
+    /// Tries a zero-copy send; see [`ZeroCopySender::try_send`]. Dropping the socket before
+    /// [`RingSocket::until_released`] completes resets the connection.
+    pub fn try_send_zero_copy<P: Pieces + 'static>(
+        &self,
+        bytes_max: usize,
+        buffers: impl FnOnce() -> P,
+    ) -> Option<usize> {
+        let bytes = self.zero_copy.try_send(self.fd(), bytes_max, buffers)?;
+        self.sent.update(|sent| sent + bytes as u64);
+        Some(bytes)
+    }
+
+    /// Waits until the kernel has released the buffers of all zero-copy sends, or the connection is reset.
+    pub async fn until_released(&self) {
+        self.zero_copy.until_released().await;
+    }
+
+    /// Resets the connection if zero-copy sends have pinned buffers, so that the kernel releases them.
+    pub fn reset_if_pinned(&self) {
+        self.zero_copy.reset_if_pinned(self.fd());
+    }
+
+    /// While buffers are pinned, returns the stream position that the peer has acknowledged. Notifications are too
+    /// coarse to distinguish a slow reader from a stalled one, because one can cover megabytes.
+    pub fn acknowledged_while_pinned(&self) -> Option<u64> {
+        self.zero_copy.is_pinned().then(|| {
+            let mut unacknowledged: libc::c_int = 0;
+            // SAFETY: TIOCOUTQ writes one `c_int`. It cannot fail on a socket that is not listening.
+            unsafe { libc::ioctl(self.fd().as_raw_fd(), libc::TIOCOUTQ, &raw mut unacknowledged) };
+            // The queue may include bytes that another core sent before the connection migrated.
+            self.sent.get().wrapping_sub(unacknowledged as u64)
+        })
+    }
+
+    fn count_copied(&self, bytes: usize) -> usize {
+        IoCounter::SocketBytesCopied.add(bytes);
+        self.sent.update(|sent| sent + bytes as u64);
+        bytes
+    }
+
     /// A new connection, as the broker wants all of them.
     fn tuned(self) -> io::Result<RingSocket> {
         rustix::net::sockopt::set_tcp_nodelay(self.fd(), true)?;
@@ -102,10 +152,16 @@ impl RingSocket {
     }
 
     fn fd(&self) -> BorrowedFd<'_> {
-        match &self.0 {
+        match &self.stream {
             Stream::Own { fd, .. } => fd.as_fd(),
             Stream::Glommio(stream) => stream.as_fd(),
         }
+    }
+}
+
+impl Drop for RingSocket {
+    fn drop(&mut self) {
+        self.reset_if_pinned();
     }
 }
 
@@ -114,7 +170,7 @@ impl Socket for RingSocket {
 
     async fn dial(to: SocketAddr) -> io::Result<RingSocket> {
         if ring_kind() == RingKind::Glommio {
-            return RingSocket(Stream::Glommio(on_glommio::Stream::dial(to).await?)).tuned();
+            return RingSocket::new(Stream::Glommio(on_glommio::Stream::dial(to).await?)).tuned();
         }
         let socket = socket2::Socket::new(Domain::for_address(to), Type::STREAM, Some(Protocol::TCP))?;
         socket.set_nonblocking(true)?;
@@ -131,26 +187,29 @@ impl Socket for RingSocket {
 
     fn adopt(fd: OwnedFd) -> RingSocket {
         if ring_kind() == RingKind::Glommio {
-            return RingSocket(Stream::Glommio(on_glommio::Stream::adopt(fd)));
+            return RingSocket::new(Stream::Glommio(on_glommio::Stream::adopt(fd)));
         }
         let (receives, sends) = (Readiness::to_receive(), Readiness::to_send());
-        RingSocket(Stream::Own { receives, sends, drained: Cell::new(false), fd })
+        RingSocket::new(Stream::Own { receives, sends, drained: Cell::new(false), fd })
     }
 
     fn hand_over(&self) -> io::Result<OwnedFd> {
+        if self.zero_copy.is_pinned() {
+            return Err(io::ErrorKind::ResourceBusy.into());
+        }
         self.fd().try_clone_to_owned()
     }
 
     fn receive(&self, into: &mut [u8]) -> io::Result<usize> {
         let (bytes, _) = rustix::net::recv(self.fd(), &mut *into, RecvFlags::DONTWAIT)?;
-        if let Stream::Own { drained, .. } = &self.0 {
+        if let Stream::Own { drained, .. } = &self.stream {
             drained.set(bytes < into.len());
         }
         Ok(bytes)
     }
 
     fn poll_receive(&self, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
-        match &self.0 {
+        match &self.stream {
             Stream::Own { receives, drained, fd, .. } => {
                 if drained.get() {
                     ready!(receives.poll(fd.as_fd(), cx));
@@ -164,14 +223,21 @@ impl Socket for RingSocket {
 
     fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         const FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
-        Ok(rustix::net::sendmsg(self.fd(), parts, &mut SendAncillaryBuffer::default(), FLAGS)?)
+        let bytes = match parts {
+            // Saves the kernel from copying in a message header and a slice list.
+            [part] => rustix::net::send(self.fd(), part, FLAGS)?,
+            _ => rustix::net::sendmsg(self.fd(), parts, &mut SendAncillaryBuffer::default(), FLAGS)?,
+        };
+        Ok(self.count_copied(bytes))
     }
 
     fn poll_send(&self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        match &self.0 {
+        match &self.stream {
             Stream::Own { sends, fd, .. } => poll_call(fd, sends, cx, || self.send(parts)),
             Stream::Glommio(stream) => match self.send(parts) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.poll_send(cx, parts),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    stream.poll_send(cx, parts).map_ok(|bytes| self.count_copied(bytes))
+                }
                 sent => Poll::Ready(sent),
             },
         }

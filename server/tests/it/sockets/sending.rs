@@ -8,7 +8,7 @@ use server::net::socket::{Listener, Socket};
 use super::{Port, all, fill, reads_to_end, rest, row, send_when_ready};
 
 /// Parts of one `sendmsg`: more than the broker gives.
-const PARTS: usize = 100;
+const PARTS: usize = 300;
 
 pub(super) async fn parts_arrive_one_after_the_other<L: Listener>(port: Port<L>) {
     const BYTES: usize = 8 << 20;

@@ -1,0 +1,66 @@
+//! Responses that an outbox shares with zero-copy sends, because the kernel still reads them after they are sent.
+
+use std::ops::{Deref, Range};
+use std::rc::Rc;
+
+use smallvec::SmallVec;
+
+use super::reply::Reply;
+use crate::io::Pieces;
+
+/// A response in an outbox. It moves to the heap only when it is shared, so plain sends do not allocate.
+pub(super) enum QueuedReply<P> {
+    Owned(Reply<P>),
+    Shared(Rc<Reply<P>>),
+}
+
+impl<P> QueuedReply<P> {
+    pub(super) fn into_shared(self) -> Rc<Reply<P>> {
+        match self {
+            QueuedReply::Owned(reply) => Rc::new(reply),
+            QueuedReply::Shared(reply) => reply,
+        }
+    }
+
+    /// Returns the response, unless a send still holds it.
+    pub(super) fn into_owned(self) -> Option<Reply<P>> {
+        match self {
+            QueuedReply::Owned(reply) => Some(reply),
+            QueuedReply::Shared(reply) => Rc::into_inner(reply),
+        }
+    }
+}
+
+impl<P> Deref for QueuedReply<P> {
+    type Target = Reply<P>;
+
+    fn deref(&self) -> &Reply<P> {
+        match self {
+            QueuedReply::Owned(reply) => reply,
+            QueuedReply::Shared(reply) => reply,
+        }
+    }
+}
+
+/// A byte range within one part of a queued response.
+pub(super) struct ReplySlice {
+    /// The response's distance from the front of the queue.
+    pub(super) reply: usize,
+    pub(super) part: usize,
+    pub(super) range: Range<usize>,
+}
+
+/// The bytes of one send. It holds whole responses, so their memory stays charged to the lease budgets.
+pub(super) struct SharedReplies<P> {
+    pub(super) replies: Vec<Rc<Reply<P>>>,
+    pub(super) slices: Vec<ReplySlice>,
+}
+
+impl<P: AsRef<[u8]> + Clone + 'static> Pieces for SharedReplies<P> {
+    fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
+        self.slices
+            .iter()
+            .map(|slice| &self.replies[slice.reply].part(slice.part)[slice.range.clone()])
+            .collect()
+    }
+}

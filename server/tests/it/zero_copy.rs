@@ -1,0 +1,185 @@
+//! Zero-copy sends on loopback sockets. The kernel copies there only on delivery, so a stalled reader does pin buffers.
+
+use std::io::{ErrorKind, Read};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::unix::net::UnixStream;
+use std::rc::{Rc, Weak};
+use std::time::{Duration, Instant};
+
+use engine::io::{Address, Link, Network, Pieces};
+use futures_util::FutureExt;
+use futures_util::future::join;
+use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_send_buffer_size};
+use server::net::socket::{RingSocket, Socket, bind};
+use server::peer::{PeerLink, PeerNetwork};
+use smallvec::SmallVec;
+use store::runtime::{
+    ExecutorSettings, IoCounter, RingKind, ZeroCopyMode, sleep, start, zero_copy_pinned_bytes,
+};
+
+use crate::harness::PATIENCE;
+
+const POOL_BYTES: usize = 2 << 20;
+const SEND_BYTES: usize = 64 * 1024;
+
+/// More than the socket buffers of both ends can hold.
+const FRAME_BYTES: usize = 12 << 20;
+
+#[derive(Clone)]
+struct Payload(Rc<Vec<u8>>);
+
+impl Payload {
+    fn new(len: usize) -> Payload {
+        Payload(Rc::new((0..len).map(|at| (at % 251) as u8).collect()))
+    }
+}
+
+impl Pieces for Payload {
+    fn pieces(&self) -> SmallVec<[&[u8]; 32]> {
+        self.0.chunks(self.0.len().div_ceil(3)).collect()
+    }
+}
+
+fn on_ring<F: Future<Output = ()> + 'static>(ring: RingKind, zero_copy: ZeroCopyMode, test: fn() -> F) {
+    let settings =
+        ExecutorSettings { pool_bytes: POOL_BYTES, ring, zero_copy, ..ExecutorSettings::default() };
+    start(settings, test).unwrap().join().expect("the test passes");
+}
+
+fn forced<F: Future<Output = ()> + 'static>(test: fn() -> F) {
+    on_ring(RingKind::Own, ZeroCopyMode::Always, test);
+}
+
+async fn until(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        sleep(Duration::from_millis(1)).await;
+    }
+}
+
+/// Returns a sender, and a reader whose receive buffer is smaller than one send.
+fn connect() -> (RingSocket, TcpStream) {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    set_socket_recv_buffer_size(&listener, SEND_BYTES / 4).unwrap();
+    let sender = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    set_socket_send_buffer_size(&sender, POOL_BYTES).unwrap();
+    let (reader, _) = listener.accept().unwrap();
+    reader.set_read_timeout(Some(PATIENCE)).unwrap();
+    (RingSocket::adopt(sender.into()), reader)
+}
+
+/// Tries one zero-copy send, and returns a handle that shows whether its buffer is still alive.
+fn send(socket: &RingSocket) -> Option<Weak<Vec<u8>>> {
+    let payload = Payload::new(SEND_BYTES);
+    let buffer = Rc::downgrade(&payload.0);
+    assert_eq!(socket.try_send_zero_copy(SEND_BYTES, || payload)?, SEND_BYTES);
+    Some(buffer)
+}
+
+fn receive(reader: &mut TcpStream) {
+    let mut bytes = vec![0; SEND_BYTES];
+    reader.read_exact(&mut bytes).unwrap();
+    assert!(bytes == *Payload::new(SEND_BYTES).0, "the bytes changed in flight");
+}
+
+async fn links() -> (PeerLink, PeerLink) {
+    let (addr, mut sockets) = bind((Ipv4Addr::LOCALHOST, 0).into(), 1).unwrap();
+    let network = PeerNetwork::listen(sockets.remove(0), None).unwrap();
+    let sender = network.dial(&Address { host: addr.ip().to_string(), port: addr.port() }).await.unwrap();
+    (sender, network.accept().await)
+}
+
+#[test]
+fn a_buffer_is_held_until_it_is_delivered_even_after_close() {
+    forced(|| async {
+        let (socket, mut reader) = connect();
+        let buffer = send(&socket).expect("zero-copy sends need Linux 6.2");
+        assert_eq!(socket.hand_over().unwrap_err().kind(), ErrorKind::ResourceBusy);
+        socket.close();
+        sleep(Duration::from_millis(20)).await;
+        assert_eq!((buffer.strong_count(), zero_copy_pinned_bytes()), (1, SEND_BYTES));
+        receive(&mut reader);
+        socket.until_released().await;
+        assert_eq!((buffer.strong_count(), zero_copy_pinned_bytes()), (0, 0));
+    });
+}
+
+#[test]
+fn stalled_readers_are_limited_per_connection_and_per_core() {
+    forced(|| async {
+        let [first, second, third] = [connect(), connect(), connect()];
+        let fill = |socket| std::iter::from_fn(|| send(socket)).count() * SEND_BYTES;
+        assert_eq!([&first.0, &second.0, &third.0].map(fill), [POOL_BYTES / 8, POOL_BYTES / 8, 0]);
+        assert_eq!(IoCounter::ZeroCopyLimitHits.get(), 3);
+        drop(first.0);
+        until("the dropped socket's buffers are released", || zero_copy_pinned_bytes() == POOL_BYTES / 8)
+            .await;
+        assert!(send(&third.0).is_some());
+    });
+}
+
+#[test]
+fn a_copied_report_disables_only_that_connection_and_only_in_auto_mode() {
+    async fn sends_after_report() -> bool {
+        let (socket, mut reader) = connect();
+        send(&socket).unwrap();
+        receive(&mut reader);
+        socket.until_released().await;
+        assert_eq!(IoCounter::ZeroCopyBytesCopied.get(), SEND_BYTES as u64);
+        assert!(send(&connect().0).is_some());
+        send(&socket).is_some()
+    }
+    on_ring(RingKind::Own, ZeroCopyMode::Auto, || async { assert!(!sends_after_report().await) });
+    forced(|| async { assert!(sends_after_report().await) });
+}
+
+#[test]
+fn never_and_the_rings_of_old_kernels_use_plain_sends() {
+    for (ring, mode) in [
+        (RingKind::Own, ZeroCopyMode::Never),
+        (RingKind::Plain, ZeroCopyMode::Always),
+        (RingKind::Glommio, ZeroCopyMode::Always),
+    ] {
+        on_ring(ring, mode, || async { assert!(send(&connect().0).is_none()) });
+    }
+}
+
+#[test]
+fn a_rejected_send_is_not_retried() {
+    forced(|| async {
+        // Unix sockets do not support zero-copy sends.
+        let (sender, _reader) = UnixStream::pair().unwrap();
+        let (socket, payload) = (RingSocket::adopt(sender.into()), Payload::new(SEND_BYTES));
+        for _ in 0..2 {
+            assert_eq!(socket.try_send_zero_copy(SEND_BYTES, || payload.clone()), None);
+        }
+        assert_eq!(IoCounter::ZeroCopyUnsupported.get(), 1);
+        until("the buffer is released", || Rc::strong_count(&payload.0) == 1).await;
+    });
+}
+
+#[test]
+fn a_frame_arrives_intact_after_partial_sends() {
+    forced(|| async {
+        let ((sender, receiver), payload) = (links().await, Payload::new(FRAME_BYTES));
+        let (sent, frame) =
+            join(sender.send_shared(b"head", payload.clone()), receiver.receive(usize::MAX)).await;
+        assert_eq!(sent, Ok(()));
+        assert!(frame.unwrap() == [&b"head"[..], &payload.0[..]].concat());
+        let (zero_copy, copied) = (IoCounter::ZeroCopyBytes.get(), IoCounter::SocketBytesCopied.get());
+        assert!(zero_copy > 0);
+        assert_eq!(zero_copy + copied, FRAME_BYTES as u64 + 8);
+    });
+}
+
+#[test]
+fn a_cancelled_send_holds_its_buffer_until_the_notification() {
+    forced(|| async {
+        let ((sender, _stalled), payload) = (links().await, Payload::new(FRAME_BYTES));
+        assert!(sender.send_shared(b"head", payload.clone()).now_or_never().is_none());
+        drop(sender);
+        assert!(Rc::strong_count(&payload.0) > 1);
+        until("the buffer is released", || Rc::strong_count(&payload.0) == 1).await;
+    });
+}
