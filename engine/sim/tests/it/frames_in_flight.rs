@@ -96,7 +96,7 @@ fn a_frame_behind_one_that_hangs_is_not_acknowledged_and_void_after_a_power_cut(
             let hangs = w.counters().ops + 1;
             w.faults(|f| f.stall_at = [hangs].into());
             let (second, third) = (put(&w, &shard, DURABLE, 2).await, put(&w, &shard, DURABLE, 3).await);
-            assert!(third > second, "two frames");
+            assert!(!second.covers(third), "two frames");
             w.sleep(Duration::from_secs(1)).await;
             assert_eq!(shard.durable(), first, "acknowledged in order");
             assert_eq!(shard.stats().commits_overlapped, 1);

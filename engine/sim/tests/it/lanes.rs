@@ -7,7 +7,8 @@ use engine::config::TopicSettings;
 use engine::io::DiskOp;
 use engine::journal::LANE_GUARD_NAME;
 use engine::shard::{DeleteRecords, Shard};
-use sim::{CrashPoint, Faults, SimDisk, StepSide, World};
+use sim::faults::{CrashPoint, StepSide};
+use sim::{Faults, SimDisk, World};
 
 use crate::storage::{self, append, batch, fills, journals, key, on_core, produce};
 
