@@ -54,16 +54,16 @@ fn assert_costs(shards: u16) {
         });
     };
     let budgets: [(&str, Cost, &dyn Fn()); 13] = [
-        ("Produce, one shard", [3, 3, 1, bytes], &|| client.produce(SINGLE, &all[..1], None)),
-        ("Produce, all shards", [3 * n, 3 * n, n, n * bytes], &|| client.produce(SINGLE, &all, None)),
+        ("Produce, one shard", [2, 2, 1, bytes], &|| client.produce(SINGLE, &all[..1], None)),
+        ("Produce, all shards", [2 * n, 2 * n, n, n * bytes], &|| client.produce(SINGLE, &all, None)),
         ("Fetch, one shard", [5, 5, 0, 0], &|| client.fetch(&all[..1], 1, 1, || ())),
         ("Fetch, all shards", [5 * n, 5 * n, 0, 0], &|| client.fetch(&all, 1, all.len(), || ())),
-        ("Long poll, one produce", [4 * n + 5, 4 * n + 5, 1, bytes], &|| long_poll(&all[..1])),
-        ("Long poll, a produce per shard", [13 * n, 13 * n, n, n * bytes], &|| long_poll(&all)),
+        ("Long poll, one produce", [4 * n + 4, 4 * n + 4, 1, bytes], &|| long_poll(&all[..1])),
+        ("Long poll, a produce per shard", [12 * n, 12 * n, n, n * bytes], &|| long_poll(&all)),
         ("ListOffsets", [2 * n, 2 * n, 0, 0], &|| client.list_offsets()),
         ("OffsetCommit", [2, 2, 3, 100 * n + 200], &|| client.commit_offsets(&all)),
-        ("Transaction, one shard", [11, 11, 11, 2 * bytes], &|| client.transact(&all[..1])),
-        ("Transaction, all shards", [7 * n, 7 * n, 2 * n + 9, (n + 1) * bytes], &|| client.transact(&all)),
+        ("Transaction, one shard", [10, 10, 11, 2 * bytes], &|| client.transact(&all[..1])),
+        ("Transaction, all shards", [6 * n, 6 * n, 2 * n + 9, (n + 1) * bytes], &|| client.transact(&all)),
         ("Replicated produce, one shard", [3, 3, 3, 3 * bytes], &|| {
             client.produce(REPLICATED, &replicated[..1], None)
         }),

@@ -79,7 +79,7 @@ impl<R: Runtime> ReplicaManager<R> {
                 let mut bytes = append.batch.len();
                 // Followers may be down for hours. Release the sender's budget now, so that writes to other partitions
                 // of this core do not wait for them.
-                if append.acks != Acks::Leader && self.has_followers() {
+                if append.acks != Acks::Leader && self.leads_followers(append.key) {
                     self.context.mailbox.send(from, CoreMessage::Credit(std::mem::take(&mut bytes)));
                 }
                 let then = ProduceCompletion::CrossCore {
