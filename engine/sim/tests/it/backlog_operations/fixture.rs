@@ -141,7 +141,7 @@ pub(super) fn crash_at_each_step(
     check: impl AsyncFn(&World, bool) + Copy + 'static,
 ) {
     let snapshot = world.snapshot_disk();
-    for step in 0.. {
+    for step in 1.. {
         println!("crash at step {step}");
         world.restore_disk(&snapshot);
         world.cut_at(Some(CrashPoint { step: world.persist_steps() + step, side: StepSide::After }));

@@ -113,6 +113,8 @@ fn deleting_partitions_releases_their_journal_files_without_a_copy() {
 fn a_topic_that_becomes_compacted_is_backfilled_first() {
     let compact = async |w: &World| {
         let shard = open(w).await;
+        // The cleaner then needs no checkpoint between the backfill and the swap.
+        checkpoint(&shard).await;
         shard.update(
             key(0),
             TopicSettings { cleanup: Cleanup::Compact, min_cleanable_dirty_ppm: 0, ..topic() },
