@@ -53,10 +53,13 @@ impl<D: Disk> Backfiller<D> {
     /// The number of partitions to backfill now.
     fn concurrency(&self) -> usize {
         if self.backlog.is_empty() || buggify(Site::HoldBackfill) {
-            0
-        } else if self.space.is_low_on_space() {
-            // Use more space only once the files that are already copied have been released.
+            return 0;
+        }
+        if self.space.is_low_on_space() || self.backlog.wastes_space() {
             self.backlog.refresh();
+        }
+        if self.space.is_low_on_space() {
+            // Use more space only once the files that are already copied have been released.
             usize::from(!self.backlog.needs_checkpoint())
         } else if self.backlog.wastes_space() {
             URGENT_CONCURRENCY
@@ -65,7 +68,7 @@ impl<D: Disk> Backfiller<D> {
         }
     }
 
-    /// Takes one step for each of the `count` partitions with the oldest ranges. Returns false if there is none.
+    /// Takes one step for up to `count` partitions that need the oldest file. Returns false if there is none.
     ///
     /// # Errors
     /// Returns the error of a failed step. That partition is skipped for a while, or for the rest of a shutdown.
@@ -90,13 +93,10 @@ impl<D: Disk> Backfiller<D> {
         let candidates = table.slots().iter().zip(0..).filter_map(|(partition, slot)| {
             let partition =
                 partition.as_deref().filter(|p| !p.is_quiesced() && p.backfill_retry_at <= now)?;
-            Some((partition.deferred.as_slice().first()?.first, slot))
+            Some((partition.deferred.as_slice().first()?.first.incarnation, slot))
         });
-        let mut candidates: Vec<_> = candidates.collect();
-        if candidates.len() > count {
-            candidates.select_nth_unstable(count);
-        }
-        candidates.into_iter().take(count).map(|(_, slot)| slot).collect()
+        let oldest = candidates.clone().map(|(file, _)| file).min();
+        candidates.filter(|(file, _)| Some(*file) == oldest).take(count).map(|(_, slot)| slot).collect()
     }
 
     async fn step_or_postpone(&self, slot: u32) -> DiskResult<()> {

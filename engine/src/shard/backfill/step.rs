@@ -3,9 +3,11 @@
 //! The bytes are read without the partition's write lock, because slow consumers can delay a read and must not delay the
 //! segment writer. They are written under the lock, if the range has not changed meanwhile.
 
+use futures_util::future::join_all;
+
 use super::state::Backfiller;
 use crate::base::{Bug, planted};
-use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, Open};
+use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, IO_BYTES_MAX, Open};
 use crate::log::names::SegmentFile;
 use crate::partition::deferred::DeferredRange;
 use crate::partition::next_write::SegmentFailure;
@@ -167,7 +169,14 @@ impl<D: Disk> Backfiller<D> {
             Err(error) if error.fault == DiskFault::NotFound => return Ok(()),
             opened => opened?,
         };
-        self.buffer.write_padded(&file, step.range.start, &step.bytes).await?;
+        let parts = step.bytes.chunks(IO_BYTES_MAX).zip((step.range.start..).step_by(IO_BYTES_MAX));
+        let written = join_all(parts.map(|(part, at)| self.buffer.write_padded(&file, at, part))).await;
+        // A timeout takes precedence, because that write may still complete.
+        if let Some(error) =
+            written.into_iter().filter_map(Result::err).max_by_key(|e| e.fault == DiskFault::Timeout)
+        {
+            return Err(error);
+        }
         self.buffer.record_copy(step.bytes.len() as u64);
         if !planted(Bug::BackfillWithoutFlush)
             && let Err(error) = self.env.disk.flush(&file).await

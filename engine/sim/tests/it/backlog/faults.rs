@@ -8,7 +8,7 @@ use sim::World;
 use sim::world::both;
 
 use super::{SECOND, assert_no_backlog_on_disk, check, crashed_with_backlog, force, open, send};
-use crate::storage::key;
+use crate::storage::{key, read_all};
 
 #[test]
 fn power_loss_at_any_step_of_a_backfill_loses_nothing() {
@@ -86,6 +86,9 @@ fn read_that_overlaps_the_reuse_of_its_journal_file_is_repeated() {
     World::new(5).run(async |w| {
         let shard = open(&w).await;
         send(&w, &shard, 0..25).await;
+        // Load the maps, so that only reads of records are delayed.
+        shard.checkpointer().checkpoint_both().await.unwrap();
+        read_all(&shard, key(1)).await;
         w.faults(|f| f.reads_late = 20 * SECOND);
         let overwrite = async {
             w.sleep(SECOND).await;
@@ -97,7 +100,6 @@ fn read_that_overlaps_the_reuse_of_its_journal_file_is_repeated() {
         };
         let (read, ()) = both(shard.read(key(0), Offset(0), 1 << 20, true), overwrite).await;
         assert!(read.unwrap().next > Offset(10));
-        assert!(shard.stats().backlog_bytes_read > 0);
         check(&shard, 0..70).await;
     });
 }
