@@ -108,6 +108,24 @@ fn lz4_frame_ends(bytes: &[u8], flags: u8) -> bool {
     false
 }
 
+/// The frame header that Java and librdkafka write: independent blocks of up to 64 KiB, with no optional fields.
+const LZ4_COMMON_HEADER: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
+const LZ4_COMMON_BLOCK_BYTES: usize = 64 * 1024;
+
+/// Decompresses a frame with the common header and one compressed block into `out`, and returns the length. Returns
+/// `None` for any other input, valid or not.
+///
+/// The general frame decoder zeroes 64 KiB for every frame, which costs more than decompressing a small batch.
+pub(super) fn inflate_single_lz4_block(frame: &[u8], out: &mut [u8]) -> Option<usize> {
+    let (length, rest) = frame.strip_prefix(&LZ4_COMMON_HEADER)?.split_first_chunk()?;
+    let block = rest.strip_suffix(&[0; 4])?;
+    if block.len() != u32::from_le_bytes(*length) as usize || block.len() > LZ4_COMMON_BLOCK_BYTES {
+        return None;
+    }
+    let limit = out.len().min(LZ4_COMMON_BLOCK_BYTES);
+    lz4_flex::block::decompress_into(block, &mut out[..limit]).ok().filter(|&bytes| bytes > 0)
+}
+
 /// Whether snappy bytes begin as snappy-java's own reader demands: with a version from 1 on, or without a header.
 pub(super) fn is_snappy_for_all(bytes: &[u8]) -> bool {
     let header = bytes.strip_prefix(&XERIAL_HEADER[..XERIAL_MAGIC_BYTES]);

@@ -9,7 +9,7 @@ use std::io::{self, Read};
 
 use zstd::stream::raw::{Decoder, InBuffer, Operation, OutBuffer};
 
-use super::codec::{InflateError, SnappyBlocks};
+use super::codec::{InflateError, SnappyBlocks, inflate_single_lz4_block};
 use super::codecs::new_zstd_decoder;
 use super::header::{BatchHeader, Codec, TimestampType};
 use super::records::{HEADER_BYTES_MIN, RecordFault, RecordSummary};
@@ -65,7 +65,10 @@ enum Source<'a> {
         block: &'a mut Vec<u8>,
         at: usize,
     },
-    Lz4(lz4_flex::frame::FrameDecoder<&'a [u8]>),
+    Lz4 {
+        decoder: lz4_flex::frame::FrameDecoder<&'a [u8]>,
+        started: bool,
+    },
     Zstd {
         decoder: &'a mut Decoder<'static>,
         bytes: &'a [u8],
@@ -101,7 +104,7 @@ impl<'a> DecompressedStream<'a> {
                 block.shrink_to(BLOCK_BYTES_KEPT_MAX);
                 Source::Snappy { blocks: SnappyBlocks::of(bytes, max)?, block, at: 0 }
             }
-            Codec::Lz4 => Source::Lz4(lz4_flex::frame::FrameDecoder::new(bytes)),
+            Codec::Lz4 => Source::Lz4 { decoder: lz4_flex::frame::FrameDecoder::new(bytes), started: false },
             Codec::Zstd => {
                 let decoder = match zstd {
                     Some(decoder) => {
@@ -269,7 +272,13 @@ impl Source<'_> {
                 *at += n;
                 Ok(n)
             }
-            Source::Lz4(decoder) => {
+            Source::Lz4 { decoder, started } => {
+                if !std::mem::replace(started, true)
+                    && let Some(bytes) = inflate_single_lz4_block(decoder.get_ref(), out)
+                {
+                    *decoder.get_mut() = &[];
+                    return Ok(bytes);
+                }
                 let n = decoder.read(out).map_err(damaged)?;
                 if n == 0 && !decoder.get_ref().is_empty() { Err(InflateError::Damaged) } else { Ok(n) }
             }

@@ -1,6 +1,6 @@
 //! Compressed batches are judged as plain ones are, whatever comes out of them and however much.
 
-use super::super::codec::is_lz4_for_all;
+use super::super::codec::{compress, inflate_single_lz4_block, is_lz4_for_all};
 use super::super::records::bytes_of_next;
 use super::super::streaming::WINDOW_BYTES;
 use super::*;
@@ -250,4 +250,20 @@ fn recompression_obeys_levels_limits_and_the_brokers_time() {
         );
     }
     assert!(inspector.recompress(&packed, &summary, plain, max - 1).is_err());
+}
+
+#[test]
+fn the_single_block_lz4_decoder_agrees_with_the_frame_decoder() {
+    let plain = b"a record that repeats ".repeat(20);
+    let (mut frame, mut out) = (Vec::new(), vec![0; 1 << 17]);
+    compress(Codec::Lz4, &plain, &mut frame);
+    assert_eq!(inflate_single_lz4_block(&frame, &mut out), Some(plain.len()));
+    assert_eq!(inflate_single_lz4_block(&frame, &mut out[..plain.len() - 1]), None);
+    for bit in 0..frame.len() * 8 {
+        let mut flipped = frame.clone();
+        flipped[bit / 8] ^= 1 << (bit % 8);
+        if let Some(bytes) = inflate_single_lz4_block(&flipped, &mut out) {
+            assert_eq!(inflate(Codec::Lz4, &flipped, out.len()).as_deref(), Ok(&out[..bytes]), "bit {bit}");
+        }
+    }
 }
