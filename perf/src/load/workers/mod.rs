@@ -53,7 +53,8 @@ impl WorkerLink {
             workload: workload_checksum(plan),
             incarnation: unique_id(),
             heartbeat_due: Instant::now(),
-            unsent: None,
+            arrival: None,
+            arrival_sent: false,
             waiting: false,
             events,
         };
@@ -89,8 +90,10 @@ struct WorkerSession {
     workload: u32,
     incarnation: u64,
     heartbeat_due: Instant,
-    /// An arrival that the broker has not acknowledged yet.
-    unsent: Option<ControlMessage>,
+    /// An arrival that has not been read back yet. It is repeated with each heartbeat, because the broker under test may
+    /// lose acknowledged records.
+    arrival: Option<ControlMessage>,
+    arrival_sent: bool,
     /// This worker is at a barrier.
     waiting: bool,
     events: Sender<SupervisorEvent>,
@@ -103,7 +106,9 @@ impl WorkerSession {
         loop {
             match arrivals.recv_timeout(if self.waiting { POLL_WAITING } else { POLL_RUNNING }) {
                 Ok(state) => {
-                    self.unsent = Some(ControlMessage::Arrive { barrier: self.roster.barrier, state });
+                    let arrival = ControlMessage::Arrive { barrier: self.roster.barrier, state };
+                    self.arrival = Some(arrival);
+                    self.arrival_sent = false;
                     self.waiting = true;
                 }
                 Err(RecvTimeoutError::Timeout) => {}
@@ -123,11 +128,14 @@ impl WorkerSession {
         if let Some(reason) = self.roster.rejection(self.slice.index, self.incarnation) {
             return Err(LoadError::Workers(format!("worker {} {reason}", self.slice.index)));
         }
-        if let Some(arrival) = self.unsent.clone() {
+        let is_heartbeat_due = Instant::now() >= self.heartbeat_due;
+        if (is_heartbeat_due || !self.arrival_sent)
+            && let Some(arrival) = self.arrival.clone()
+        {
             self.append(arrival)?;
-            self.unsent = None;
+            self.arrival_sent = true;
         }
-        if Instant::now() >= self.heartbeat_due {
+        if is_heartbeat_due {
             self.heartbeat_due = Instant::now() + HEARTBEAT_INTERVAL;
             self.append(ControlMessage::Heartbeat)?;
         }
@@ -146,6 +154,12 @@ impl WorkerSession {
                     "worker {} has a different workload, worker count or start time; give all workers the same arguments",
                     record.worker
                 )));
+            }
+            if record.incarnation == self.incarnation
+                && record.worker == self.slice.index
+                && matches!(record.message, ControlMessage::Arrive { barrier, .. } if barrier == self.roster.barrier)
+            {
+                self.arrival = None;
             }
             if let Some(sum) = self.roster.apply(&record)
                 && self.roster.rejection(self.slice.index, self.incarnation).is_none()

@@ -3,7 +3,10 @@
 use std::sync::atomic::Ordering;
 
 use super::*;
+use crate::load::barrier::{BarrierState, SupervisorEvent};
+use crate::load::client::Client;
 use crate::load::plan::{Slice, Worker};
+use crate::load::workers::WorkerLink;
 use crate::load::{MergeError, PartialRun, SliceResult, merge};
 
 fn broker(fault: Option<InjectedFault>) -> NullBroker {
@@ -81,6 +84,23 @@ fn only_the_merged_check_sees_a_loss_between_workers() {
     let mut mixed = results;
     mixed[1].run_id = Some(8);
     assert_eq!(merge(mixed).err(), Some(MergeError::DifferentRuns));
+}
+
+#[test]
+fn a_barrier_completes_although_the_broker_loses_an_arrival() {
+    let broker = broker(Some(InjectedFault::Lose));
+    let plan = plan(&broker);
+    let mut client = Client::connect_any(&plan.brokers, &plan.access).expect("a connection");
+    let alone = Worker { slice: Slice { index: 0, count: 1 }, ..worker(0).expect("a worker") };
+    let (events, received) = std::sync::mpsc::channel();
+    let link = WorkerLink::join(&mut client, &plan, alone, events).expect("a control topic");
+    // The broker loses the third record: the second arrival, after the first one and a heartbeat.
+    for _ in 0..3 {
+        link.arrive(BarrierState::default());
+        let event = received.recv_timeout(Duration::from_secs(60));
+        assert!(matches!(event, Ok(SupervisorEvent::WorkersArrived(Ok(_)))));
+    }
+    assert!(link.leave());
 }
 
 #[test]
