@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use super::deferred::{DeferredRange, JournalAddress};
 use super::hosted::Partition;
 use super::segment_file::{FileKey, SegmentHandle};
+use super::tail::TailBatchLayout;
 use crate::base::{Bug, Now, planted};
 use crate::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Slice};
 use crate::journal::JournalLocation;
@@ -34,7 +35,7 @@ const EXTENT_HEADROOM_BYTES: u64 = 16 * 1024 * 1024;
 pub(crate) struct GatheredWrite<C> {
     /// The bytes to write after `open`.
     pub(crate) slices: Vec<Slice<C>>,
-    /// The number of bytes after `slices` that an extent has already written.
+    /// The number of bytes after `slices` that an extent has already written, excluding blocks shared by two batches.
     pub(crate) extent_bytes: usize,
     /// The bytes after the extent. They become the new partial last block.
     pub(crate) last: SmallVec<[Slice<C>; 2]>,
@@ -150,19 +151,23 @@ impl<D: Disk> Partition<D> {
         let (mut bytes, mut unplaced_bytes) = (0, 0);
         for batch in self.tail.unwritten() {
             let batch_bytes = batch.bytes as usize;
-            if write.extent_bytes > 0
-                || batch.segment != base
-                || (bytes > 0 && bytes + batch_bytes > GATHER_BYTES)
-            {
+            let can_gather = match write.extent_bytes {
+                0 => batch.segment == base && (bytes == 0 || bytes + batch_bytes <= GATHER_BYTES),
+                // After an extent, only batches of the same extent are contiguous with the gathered data.
+                _ => batch.layout == TailBatchLayout::JoinedExtent,
+            };
+            if !can_gather {
                 break;
             }
             bytes += batch_bytes;
             write.batches.push((batch.header(), BatchLocation { segment: base, position: batch.position }));
             let unplaced = batch.unwritten_parts();
-            unplaced_bytes += unplaced.first.iter().map(|slice| slice.len()).sum::<usize>();
-            write.slices.extend(unplaced.first);
+            if write.extent_bytes == 0 {
+                unplaced_bytes += unplaced.first.iter().map(|slice| slice.len()).sum::<usize>();
+                write.slices.extend(unplaced.first);
+            }
             write.sources.extend(batch.source.map(|source| (source, batch.bytes)));
-            write.extent_bytes = unplaced.extent_bytes;
+            write.extent_bytes += unplaced.extent_bytes;
             write.last = unplaced.last;
         }
         write.bytes = bytes;

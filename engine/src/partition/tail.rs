@@ -38,6 +38,8 @@ pub(crate) enum TailBatchLayout {
     Whole,
     /// The slices hold the whole batch, and its full blocks are in the segment.
     Extent,
+    /// Like `Extent`, and the block shared with the previous batch is also in the segment.
+    JoinedExtent,
     /// The slices hold only the header, head and tail from an extent's journal entry. Used by recovery, which does not
     /// need the full blocks because they are already in the segment.
     HeadAndTail,
@@ -70,7 +72,7 @@ impl<C: Clone + Deref<Target = [u8]>> TailBatch<C> {
             TailBatchLayout::Whole => {
                 return UnwrittenParts { first: self.slices.clone(), extent_bytes: 0, last: SmallVec::new() };
             }
-            TailBatchLayout::Extent => (0, shape.head + shape.middle),
+            TailBatchLayout::Extent | TailBatchLayout::JoinedExtent => (0, shape.head + shape.middle),
             TailBatchLayout::HeadAndTail => (HEADER_BYTES, HEADER_BYTES + shape.head),
         };
         UnwrittenParts {

@@ -147,6 +147,8 @@ impl<D: Disk> SegmentWriter<D> {
                     if !self.buffer.should_keep_writing(&table, slot) {
                         return Ok(());
                     }
+                    // A busy partition keeps its worker, but a checkpoint may only be waiting for this write.
+                    self.env.signals.files.notify();
                 }
             }
         }

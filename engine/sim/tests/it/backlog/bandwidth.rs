@@ -130,6 +130,6 @@ fn long_lived_partition_does_not_pin_mostly_dead_files() {
         start_closed_loop(&w, &shard);
         measure(&w, &shard, 12).await
     });
-    assert!(run.stats.backlog_bytes_backfilled > 0 && run.share_of_cap > 0.65, "{run:?}");
+    assert!(run.stats.backlog_bytes_backfilled > 0 && run.share_of_cap > 0.7, "{run:?}");
     assert!(run.stats.backlog_file_bytes < run.stats.bytes_in * 2 / 3, "{run:?}");
 }

@@ -81,7 +81,7 @@ fn missing_and_corrupt_maps_are_rebuilt_once() {
 }
 
 #[test]
-fn read_that_overlaps_the_reuse_of_its_journal_file_is_repeated() {
+fn read_that_overlaps_the_reuse_of_its_journal_file_returns_the_records() {
     force(&[Site::DeferCopy, Site::WriteAtOnce, Site::HoldBackfill, Site::EvictTails]);
     World::new(5).run(async |w| {
         let shard = open(&w).await;
@@ -99,7 +99,7 @@ fn read_that_overlaps_the_reuse_of_its_journal_file_is_repeated() {
             send(&w, &shard, 25..70).await;
         };
         let (read, ()) = both(shard.read(key(0), Offset(0), 1 << 20, true), overwrite).await;
-        assert!(read.unwrap().next > Offset(10));
+        assert!(read.unwrap().next >= Offset(25));
         check(&shard, 0..70).await;
     });
 }
