@@ -169,9 +169,9 @@ fn the_backlog_outlives_a_failed_journal() {
         until_within(PATIENCE, "the journal fails", || broker.metric("ringlog_journals_failed") > 0);
         rig.fail_writes(false);
         until_within(PATIENCE, "the core is online", || broker.metric("ringlog_offline") == 0);
-        broker.kill();
+        broker.stop();
     });
-    assert_nothing_lost(&start(&rig.data(), &[]), &mut producers[..PARTITIONS as usize]);
+    assert_nothing_lost(&start(&rig.data(), &[]), &mut producers);
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub(crate) enum Fault {
     Errors,
     /// Nothing is answered while it is told so.
     Hang,
-    /// What was not flushed is lost when the power goes. It can hang too.
+    /// What was not flushed is lost when the power goes.
     PowerLoss,
 }
 
@@ -114,7 +114,7 @@ impl Rig {
                 file("error-pread-file", "fail-reads"),
             ],
             Fault::Hang => vec![file("pause-control", "pause")],
-            Fault::PowerLoss => vec![file("pause-control", "pause"), "cache=writeback".to_owned()],
+            Fault::PowerLoss => vec!["cache=writeback".to_owned()],
         }
     }
 
@@ -182,7 +182,7 @@ impl Fault {
         match self {
             Fault::Errors => &["error"],
             Fault::Hang => &["pause"],
-            Fault::PowerLoss => &["pause", "cache"],
+            Fault::PowerLoss => &["cache"],
         }
     }
 }

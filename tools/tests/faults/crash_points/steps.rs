@@ -43,6 +43,7 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("syncdir core-dir", &[(First, 2), (Load, 2), (Start, 1)]),
     ("syncdir metadata-dir", &[(First, 1), (Full, 1)]),
     ("syncdir partition-dir", &[(Load, 3)]),
+    ("syncdir topic-dir", &[]),
     ("syncdir data-dir", &[]),
     ("open journal", &[(First, 2)]),
     ("allocate journal", &[(First, 2)]),

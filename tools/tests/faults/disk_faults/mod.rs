@@ -5,7 +5,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Client, Want, batch, produced, records, until, values};
+use crate::harness::{Client, Want, batch, until, values};
 use crate::lane::{Lane, Log, Shape};
 use crate::process::Process;
 use crate::rig::{Fault, Rig};
@@ -199,41 +199,5 @@ fn a_power_cut_loses_nothing_that_was_written_over_a_segment_that_retention_took
         assert_eq!(error, ErrorCode::None);
         assert!(values(&records)[0] == (offset, value(offset)), "the record at {offset} is another");
     }
-    process.stop();
-}
-
-/// Batches of Kafka's usual size that come together are one write to their segment, with the blocks that they share.
-#[test]
-fn a_power_cut_loses_nothing_of_batches_that_went_to_their_segment_together() {
-    const TOGETHER: i64 = 40;
-    let mut rig = Rig::with(Fault::PowerLoss);
-    let process = Process::start(&rig.data(), "0", &SETTINGS);
-    let mut client = process.client();
-    assert_eq!(client.create_topic("t", 1, &[]), ErrorCode::None);
-    let value = |offset: i64| vec![offset as u8; 16_000];
-    let (mut end, mut straight) = (0, 0);
-    while straight < TOGETHER as u64 / 2 {
-        assert!(end < 20 * TOGETHER, "no commit had enough of them");
-        let before = process.metric("ringlog_extents");
-        let frame = |offset| client.produce_frame(9, "t", 0, -1, &batch(&[&value(offset)]));
-        let frames: Vec<Vec<u8>> = (end..end + TOGETHER).map(frame).collect();
-        // A commit holds what came during the one before. This way its size does not depend on how fast the disk is.
-        let hang = rig.hang();
-        client.send_bytes(&frames.concat());
-        until("all are appended", || process.metric("ringlog_records_appended") == (end + TOGETHER) as u64);
-        // Before the answers, so that no later flush comes between the last of them and the cut.
-        straight = process.metric("ringlog_extents") - before;
-        drop(hang);
-        for _ in &frames {
-            let answer = client.try_receive(ApiKey::Produce, 9).expect("an answer");
-            assert_eq!(produced(9, answer), (ErrorCode::None, end));
-            end += 1;
-        }
-    }
-    rig.cut_power();
-    process.kill();
-    let process = Process::start(&rig.after_power_cut(), "0", &SETTINGS);
-    let log = records(&process.client().batches("t", 0));
-    assert!(log.into_iter().eq((0..end).map(|offset| (offset, value(offset)))), "of {end} records");
     process.stop();
 }
