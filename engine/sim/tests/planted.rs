@@ -87,7 +87,7 @@ fn plan(bug: Bug, seed: u64) -> Box<dyn SimulationPlan> {
     }
     match bug {
         Bug::TruncateDamage | Bug::ReadUnchecked => Box::new(Plan::rough(seed)),
-        Bug::ResurrectRecycled | Bug::TrustFreshBlocks => Box::new(Plan::large(seed)),
+        Bug::ResurrectRecycled | Bug::TrustFreshBlocks | Bug::SpoilSeam => Box::new(Plan::large(seed)),
         Bug::FlushBeforeExtents => Box::new(Plan::recycled(seed)),
         Bug::DropTombstonesEarly => Box::new(Plan::compacted(seed)),
         Bug::MapTruncatedBatches

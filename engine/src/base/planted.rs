@@ -34,6 +34,8 @@ bugs! {
     FlushBeforeExtents,
     /// Blocks that a segment's file only has are taken for blocks that are overwritten in place.
     TrustFreshBlocks,
+    /// The block that two batches of one extent share has other bytes for the end of the first.
+    SpoilSeam,
     /// A partition without records starts again at offset 0 after a restart.
     ReuseOffsets,
     /// A checkpoint remembers no producer.

@@ -11,7 +11,7 @@ use super::layout::{
     BatchPlacement, ENTRY_BYTES, EntryHeader, EntryKind, FRAME_BYTES_MAX, FRAME_HEADER_BYTES, FrameHeader,
 };
 use super::log_ends::{LOG_ENDS_BYTES_MAX, LogEnd};
-use crate::base::Offset;
+use crate::base::{Bug, Offset, planted};
 use crate::io::{BLOCK, IO_BYTES_MAX};
 use crate::record::{BatchHeader, HEADER_BYTES};
 
@@ -179,7 +179,8 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
 
     /// Adds a batch whose full blocks are written directly to its segment, and marks the frame as needing a flush.
     ///
-    /// The full blocks are copied into separate buffers, and the header, head and tail into the frame.
+    /// The full blocks are copied into separate buffers, and the header, head and tail into the frame. Consecutive
+    /// batches join one [`Extent`].
     ///
     /// # Errors
     /// As [`FrameBuilder::push_batch`].
@@ -205,8 +206,13 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
             batch.len(),
             place.position
         );
+        let joined = self.extents.iter().rposition(|extent| extent.is_continued_by(slot, place));
+        let (index, new_extent) = (joined.unwrap_or(self.extents.len()), Extent::new(slot, place));
         let tail_at = shape.head + shape.middle;
-        let mut extent = Extent::allocate(slot, place, shape.middle, &mut allocate).ok_or(NoMemory)?;
+        let own = joined.map_or(shape.head, |_| 0)..tail_at;
+        let extent = self.extents.get(index).unwrap_or(&new_extent);
+        let additional = extent.tail.len() + own.len();
+        let buffers = extent.buffers_for(additional, &mut allocate).ok_or(NoMemory)?;
         self.reserve(ENTRY_BYTES + shape.payload_bytes(), allocate)?;
 
         let (head, header) = stamped(place, batch);
@@ -218,11 +224,18 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         let start = self.bytes as u32;
         ends().for_each(|part| self.put(part));
 
-        slice_range(&stamped, shape.head..tail_at).for_each(|part| extent.put(part));
-        let stored = BatchStorage::Extent(self.extents.len() as u32);
-        self.extents.push(extent);
+        self.extents.extend(joined.is_none().then_some(new_extent));
+        let extent = &mut self.extents[index];
+        extent.buffers.extend(buffers);
+        let tail_before = std::mem::replace(&mut extent.tail, self.bytes - shape.tail..self.bytes);
+        let tail_before = if planted(Bug::SpoilSeam) { 0..tail_before.len() } else { tail_before };
+        slice_range(&self.buffers, tail_before)
+            .chain(slice_range(&stamped, own))
+            .for_each(|part| extent.put(part));
+
         self.needs_flush = true;
         self.extent_bytes += shape.middle;
+        let stored = BatchStorage::Extent(index as u32);
         self.entries.push(FrameEntry::batch(slot, place, &header, start, batch.len(), stored));
         Ok(())
     }

@@ -9,6 +9,14 @@
 //!                p                          p + bytes
 //! ```
 //!
+//! Batches of one frame that are adjacent in a segment are written together, including the blocks that they share
+//! (*seams*). Each batch still has its own entry, so recovery treats both cases alike:
+//!
+//! ```text
+//! segment   |....hhhh|MMMMMMMM|ttthhhhh|MMMMMMMM|MMMMMMMM|tt......|
+//!                    '------------- one write ------------'
+//! ```
+//!
 //! The payload of the entry:
 //!
 //! | bytes | field |
@@ -25,12 +33,13 @@
 //! 12,288 = 3 × 4,096), a middle of 294,912 (72 blocks, up to 307,200) and a tail of 2,800. Its entry
 //! has 61 + 2,288 + 2,800 = 5,149 bytes of payload; 294,912 bytes are written once instead of twice.
 
-use std::ops::DerefMut;
+use std::ops::{DerefMut, Range};
 
 use smallvec::SmallVec;
 use zerocopy::IntoBytes;
 
 use super::layout::BatchPlacement;
+use crate::base::Offset;
 use crate::io::{BLOCK, IO_BYTES_MAX};
 use crate::record::{BatchHeader, HEADER_BYTES, crc_matches};
 
@@ -64,7 +73,7 @@ impl BlockSplit {
     }
 }
 
-/// The full blocks of a batch, written to its segment as part of a frame's commit.
+/// The full blocks of consecutive batches, written to their segment as part of a frame's commit.
 pub struct Extent<B> {
     /// The partition's slot in its shard.
     pub slot: u32,
@@ -72,25 +81,48 @@ pub struct Extent<B> {
     pub at: u64,
     /// Each buffer with the number of bytes to write, a multiple of the block size.
     pub buffers: SmallVec<[(B, usize); 4]>,
+    segment: Offset,
+    /// The byte range of the last batch's tail in the frame.
+    pub(super) tail: Range<usize>,
 }
 
 impl<B: DerefMut<Target = [u8]>> Extent<B> {
-    /// Allocates buffers for `bytes` of full blocks of the batch at `place`. Returns `None` if the pool is exhausted.
-    pub(super) fn allocate(
-        slot: u32,
-        place: &BatchPlacement,
-        bytes: usize,
-        mut allocate: impl FnMut(usize) -> Option<B>,
-    ) -> Option<Extent<B>> {
-        let sizes = (0..bytes).step_by(IO_BYTES_MAX).map(|at| (bytes - at).min(IO_BYTES_MAX));
-        let buffers = sizes.map(|size| Some((allocate(size)?, 0))).collect::<Option<_>>()?;
-        Some(Extent { slot, at: place.position.next_multiple_of(BLOCK as u64), buffers })
+    /// Creates an empty extent for the batch at `place`.
+    pub(super) fn new(slot: u32, place: &BatchPlacement) -> Extent<B> {
+        let at = place.position.next_multiple_of(BLOCK as u64);
+        Extent { slot, at, buffers: SmallVec::new(), segment: place.segment, tail: 0..0 }
     }
 
     /// Returns the number of bytes to write.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.buffers.iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Whether the batch at `place` directly follows this extent's last batch.
+    pub(super) fn is_continued_by(&self, slot: u32, place: &BatchPlacement) -> bool {
+        (self.slot, self.segment) == (slot, place.segment)
+            && self.at + (self.bytes() + self.tail.len()) as u64 == place.position
+    }
+
+    /// Allocates the buffers needed for `additional` bytes, or returns `None` if the pool is exhausted. Each buffer
+    /// costs one write, so a growing extent doubles its capacity if the pool allows.
+    pub(super) fn buffers_for(
+        &self,
+        additional: usize,
+        mut allocate: impl FnMut(usize) -> Option<B>,
+    ) -> Option<SmallVec<[(B, usize); 4]>> {
+        let mut capacity: usize = self.buffers.iter().map(|(buffer, _)| buffer.len()).sum();
+        let need = self.bytes() + additional;
+        let wanted = need.max(2 * self.bytes());
+        let mut buffers = SmallVec::new();
+        while capacity < need {
+            let size = |goal: usize| (goal - capacity).next_multiple_of(BLOCK).min(IO_BYTES_MAX);
+            let buffer = allocate(size(wanted)).or_else(|| allocate(size(need)))?;
+            capacity += buffer.len();
+            buffers.push((buffer, 0));
+        }
+        Some(buffers)
     }
 
     /// Appends bytes. The buffers must already have enough capacity.

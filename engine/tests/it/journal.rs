@@ -266,6 +266,30 @@ proptest! {
     }
 
     #[test]
+    fn batches_that_follow_each_other_are_one_extent_with_their_seams(
+        start in prop_oneof![Just(0), 0usize..20_000],
+        values in prop::collection::vec(8_200usize..90_000, 2..9),
+    ) {
+        let (mut builder, mut segment) = (FrameBuilder::new(), vec![0; start]);
+        for (offset, value) in (0..).zip(values) {
+            let place = BatchPlacement { position: segment.len() as u64, ..place(offset) };
+            let mut bytes = batch(value);
+            for slot in 0..2 {
+                builder.push_extent(slot, &place, &bytes, memory).expect("memory");
+            }
+            BatchHeader::peek_mut(&mut bytes).expect("a header").stamp(place.base_offset, place.leader_epoch);
+            segment.extend(bytes);
+        }
+        let sealed = builder.seal(9, 17, 16, Vec::new());
+        prop_assert_eq!(sealed.extents.len(), 2);
+        for extent in &sealed.extents {
+            let parts: Vec<&[u8]> = extent.buffers.iter().map(|(buffer, bytes)| &buffer[..*bytes]).collect();
+            prop_assert!(parts.iter().all(|part| !part.is_empty() && part.len().is_multiple_of(BLOCK)));
+            prop_assert!(parts.concat() == segment[start.next_multiple_of(BLOCK)..segment.len() / BLOCK * BLOCK]);
+        }
+    }
+
+    #[test]
     fn no_changed_bit_of_an_extent_passes(at in 0usize..100_000, bit in 0u8..8) {
         let (frame, _, middle) = extent_frame(100, 50_000);
         let view = FrameView::verify(&frame, 9, 17).expect("verifies");

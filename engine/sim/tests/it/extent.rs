@@ -418,18 +418,3 @@ fn a_flush_that_ends_well_on_a_journal_file_that_failed_acknowledges_nothing() {
     assert!(held > 20 && acknowledged > 20, "{held} times held, {acknowledged} times acknowledged");
 }
 
-#[test]
-fn many_extents_bring_a_checkpoint_in_a_journal_that_is_far_from_full() {
-    World::new(1).run(async |w| {
-        let settings = ShardSettings { extent_bytes_min: BLOCK, ..storage::journals(256 << 20) };
-        let (shard, _) = storage::open(&w, 8 << 20, &hosted(1, &TopicSettings::default()), settings).await;
-        let (before, bytes) = (shard.stats().checkpoints, batch(1, 2 * BLOCK));
-        while shard.stats().checkpoints == before {
-            for _ in 0..20 {
-                append(&w, &shard, 0, &bytes).await;
-            }
-            produce(&w, &shard, 0, &bytes).await;
-        }
-        assert!((8192..12_000).contains(&shard.stats().extents), "{:?}", shard.stats());
-    });
-}

@@ -29,6 +29,7 @@ async fn open(world: &World) -> Shard<SimDisk> {
         [(DURABLE, 1), (RELAXED, NEVER)].map(|(index, n)| on_core(0, key(index), &flushing_every(n)));
     let (shard, report) = storage::open(world, 8 << 20, &hosted, journals(256 << 10)).await;
     assert_eq!((report.frames_corrupt, report.partitions_quarantined), (0, vec![]));
+    world.run_clock(&shard, Duration::from_millis(50));
     shard
 }
 

@@ -119,6 +119,7 @@ fn where_its_flush_fails_the_journal_goes_on_in_another_file() {
             send(&w, &shard, FRAMES..FRAMES + 1).await;
             w.sleep(Duration::from_secs(1)).await;
             w.faults(|f| *f = Faults::default());
+            w.run_clock(&shard, Duration::from_millis(50));
             w.sleep(Duration::from_secs(2)).await;
             produce(&w, &shard, key(FLUSHED), &pair(7)).await;
             assert_eq!(shard.stats().journals_failed, 1);

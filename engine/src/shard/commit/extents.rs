@@ -1,4 +1,4 @@
-//! Extents: the whole blocks of a large batch, written directly to the segment. The journal frame
+//! Extents: the whole blocks of adjacent large batches, written directly to the segment. The journal frame
 //! stores only a reference to them and the unaligned ends of each batch.
 //!
 //! An extent lies after everything that the segment writer can write before the batch is acknowledged, so no block has

@@ -6,7 +6,7 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `state` | The `Committer` type, its state and its invariants |
-//! | `extents` | Extents: the whole blocks of a large batch, written directly to the segment |
+//! | `extents` | Extents: the whole blocks of adjacent large batches, written directly to the segment |
 //! | `pipeline` | Pipelined group commit |
 //! | `publish` | Makes batches available to followers while their journal write is in flight |
 //! | `relocate` | Journal failover: rewrites unacknowledged frames to another file after an I/O error |

@@ -19,9 +19,9 @@ use std::time::Duration;
 use super::state::Committer;
 use crate::base::Instant;
 use crate::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX};
-use crate::journal::{FILE_HEADER_BYTES, Lane, reframe};
+use crate::journal::{BatchStorage, FILE_HEADER_BYTES, Lane, reframe};
 use crate::shard::health::causes::OfflineCause;
-use crate::shard::journal::flight::InFlightFrame;
+use crate::shard::journal::flight::{InFlightFrame, middle_slices};
 use crate::shard::journal::frame_times::FrameTimes;
 
 /// The interval between attempts to find a writable journal file.
@@ -158,12 +158,15 @@ impl<D: Disk> InFlightFrame<D> {
     fn reframed(&self, incarnation: u64, flush_mark: u64) -> Vec<u8> {
         let mut frame = Vec::with_capacity(self.bytes as usize);
         self.chunks.iter().for_each(|chunk| frame.extend_from_slice(chunk));
+        let extents = self.entries.iter().filter_map(|entry| match entry.stored {
+            BatchStorage::Extent(index) => Some((entry, &self.extents[index as usize])),
+            BatchStorage::Frame => None,
+        });
+        let extents: Vec<_> = extents.collect();
         reframe(&frame, incarnation, flush_mark.min(self.sequence - 1), |i| {
-            let extent = &self.extents[i];
-            extent
-                .failed
-                .get()
-                .then(|| extent.chunks.iter().flat_map(|chunk| chunk.iter().copied()).collect())
+            let (entry, blocks) = extents[i];
+            let middle = || middle_slices(entry, blocks).iter().flat_map(|s| s.iter().copied()).collect();
+            blocks.failed.get().then(middle)
         })
     }
 

@@ -94,7 +94,7 @@ impl<D: Disk> Journal<D> {
             return false;
         }
         let (layout, frame) = match entry.stored {
-            BatchStorage::Extent(index) => (flight.extents[index as usize].placement(), None),
+            BatchStorage::Extent(index) => (flight.extents[index as usize].placement(entry), None),
             BatchStorage::Frame => (TailBatchLayout::Whole, flight.location),
         };
         partition.on_durable(TailBatch {

@@ -5,7 +5,7 @@ use std::cell::{Cell, OnceCell};
 use smallvec::SmallVec;
 
 use crate::base::Instant;
-use crate::io::{Disk, Slice};
+use crate::io::{BLOCK, Disk, Slice};
 use crate::journal::{BatchStorage, BlockSplit, FrameEntry, JournalLocation, Lane};
 use crate::partition::segment_file::SegmentHandle;
 use crate::partition::tail::TailBatchLayout;
@@ -30,9 +30,18 @@ impl<D: Disk> ExtentWrite<D> {
         Some(D::File::clone(file))
     }
 
-    /// How much of the batch is already in its segment once the frame is durable.
-    pub(crate) fn placement(&self) -> TailBatchLayout {
-        if self.failed.get() { TailBatchLayout::Whole } else { TailBatchLayout::Extent }
+    /// The byte offset within this extent of the first whole block of `entry`'s batch.
+    pub(crate) fn start_of(&self, entry: &FrameEntry) -> usize {
+        (entry.position.next_multiple_of(BLOCK as u64) - self.at) as usize
+    }
+
+    /// How much of `entry`'s batch is already in its segment once the frame is durable.
+    pub(crate) fn placement(&self, entry: &FrameEntry) -> TailBatchLayout {
+        match self.start_of(entry) {
+            _ if self.failed.get() => TailBatchLayout::Whole,
+            0 => TailBatchLayout::Extent,
+            _ => TailBatchLayout::JoinedExtent,
+        }
     }
 }
 
@@ -69,11 +78,23 @@ pub(crate) fn batch_slices<D: Disk>(
         BatchStorage::Extent(index) => {
             let shape = BlockSplit::of(entry.position, bytes);
             let mut slices = slices_of(chunks, start, shape.head);
-            slices.extend(slices_of(&blocks[index as usize].chunks, 0, shape.middle));
+            slices.extend(middle_slices(entry, &blocks[index as usize]));
             slices.extend(slices_of(chunks, start + shape.head, shape.tail));
             slices
         }
     }
+}
+
+/// The whole blocks of one batch of an extent.
+pub(crate) fn middle_slices<D: Disk>(
+    entry: &FrameEntry,
+    blocks: &ExtentWrite<D>,
+) -> SmallVec<[Slice<D::Chunk>; 2]> {
+    slices_of(
+        &blocks.chunks,
+        blocks.start_of(entry),
+        BlockSplit::of(entry.position, entry.bytes as usize).middle,
+    )
 }
 
 /// Returns the byte range `start..start + bytes` of the concatenated `chunks`, without copying.
