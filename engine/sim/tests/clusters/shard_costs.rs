@@ -5,7 +5,7 @@
 use std::array::from_fn;
 use std::time::Duration;
 
-use crate::cluster::BROKERS;
+use crate::cluster::{BROKERS, SETTLED};
 use crate::shard_requests::{PAUSE, REPLICATED, SINGLE, ShardClient, batch};
 
 /// Cross-core messages, wake-ups, flushes and record bytes copied to the heap, summed over all brokers.
@@ -97,6 +97,21 @@ fn costs_with_4_shards() {
 #[test]
 fn costs_with_32_shards() {
     assert_costs(32);
+}
+
+#[test]
+fn a_restarted_follower_rejoins_the_isrs_of_all_shards_in_few_commits() {
+    let mut client = ShardClient::start([16; BROKERS], &[]);
+    let image = |client: &ShardClient| client.node(client.leader).cores[0].catalog().image().clone();
+    client.cluster.kill((client.leader + 1) % BROKERS);
+    client.cluster.universe.pass(SETTLED);
+    let before = image(&client).position().index;
+    client.cluster.start_all();
+    client.cluster.universe.pass(SETTLED);
+    let after = image(&client);
+    assert!(after.topic(REPLICATED).expect("it exists").keyed().all(|(_, state)| state.isr.len() == BROKERS));
+    let commits = after.position().index - before;
+    assert!(commits <= 8, "{commits} metadata commits");
 }
 
 #[test]

@@ -5,10 +5,11 @@ use std::rc::Rc;
 use super::change_log::ChangeCause;
 use super::changes::ChangeGuarantee;
 use super::error::ControlError;
+use super::isr_batches::IsrBatcher;
 use super::requested_change::ChangeTimeout;
 use super::state::MetadataQuorum;
 use crate::base::{CoreId, NodeId};
-use crate::controller::{ProducerIds, allocate_producer_ids};
+use crate::controller::{IsrChange, ProducerIds, allocate_producer_ids, isr_records};
 use crate::io::Runtime;
 use crate::metadata::{Credentials, MetadataRecord};
 use crate::node::catalog::Catalog;
@@ -18,6 +19,7 @@ use crate::node::context::CoreContext;
 pub struct QuorumClient<R: Runtime> {
     context: Rc<CoreContext<R>>,
     quorum: Option<Rc<MetadataQuorum<R>>>,
+    isr_batcher: IsrBatcher,
 }
 
 impl<R: Runtime> QuorumClient<R> {
@@ -25,7 +27,11 @@ impl<R: Runtime> QuorumClient<R> {
         context: &Rc<CoreContext<R>>,
         quorum: Option<Rc<MetadataQuorum<R>>>,
     ) -> Rc<Self> {
-        context.register(QuorumClient { context: context.clone(), quorum })
+        context.register(QuorumClient {
+            context: context.clone(),
+            quorum,
+            isr_batcher: IsrBatcher::default(),
+        })
     }
 
     fn quorum(&self) -> &Rc<MetadataQuorum<R>> {
@@ -68,6 +74,22 @@ impl<R: Runtime> QuorumClient<R> {
                 client.quorum().run_metadata_change(ChangeGuarantee::Confirmed, cause, decide).await
             })
             .await
+    }
+
+    /// Requests ISR changes as the partitions' leader, with the guarantee of [`Self::change_metadata_confirmed`].
+    pub(in crate::node) async fn change_isrs(
+        self: &Rc<Self>,
+        changes: Vec<IsrChange>,
+    ) -> Result<(), ControlError> {
+        let node = self.context.node.id;
+        let submit = move |client: Rc<Self>| async move {
+            let commit = async |batch: Vec<IsrChange>| {
+                let decide = move |catalog: &Catalog| (isr_records(catalog.image(), node, &batch), ());
+                client.change_metadata_confirmed(ChangeCause::IsrUpdate, decide).await
+            };
+            client.isr_batcher.submit(changes, commit).await
+        };
+        self.context.call(self, CoreId(0), submit).await
     }
 
     /// Creates those of the bootstrap users that do not exist yet. The first administrator cannot be created through

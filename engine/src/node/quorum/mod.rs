@@ -13,6 +13,7 @@
 //! | `describe` | reporting the progress of voters and observers |
 //! | `propose` | proposing a metadata change to the active controller |
 //! | `change_log` | logging leader and ISR changes with their cause |
+//! | `isr_batches` | combining the ISR changes of all cores |
 //! | `client` | metadata changes from any core |
 //! | `changes` | deciding and committing one change at a time |
 //! | `requested_change` | retrying a client's change until its timeout |
@@ -28,6 +29,7 @@ pub(crate) mod changes;
 pub(crate) mod client;
 mod describe;
 pub(crate) mod error;
+mod isr_batches;
 pub(crate) mod metadata_copy;
 mod observe;
 pub(crate) mod propose;

@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use super::state::ReplicaManager;
 use crate::base::{Bug, LeaderEpoch, PartitionKey, TopicId, planted};
-use crate::controller::{IsrChange, isr_records};
+use crate::controller::IsrChange;
 use crate::io::Runtime;
 use crate::metadata::{Image, Partition};
 use crate::node::catalog::TopicEntry;
 use crate::node::purgatory::produce::AckError;
-use crate::node::quorum::change_log::ChangeCause;
 use crate::partition::Role;
 use crate::replica::LeaderState;
 
@@ -215,12 +214,8 @@ impl<R: Runtime> ReplicaManager<R> {
     }
 
     async fn propose_isr_changes(self: &Rc<Self>, proposals: Vec<IsrChange>) {
-        let (node, requested) = (self.context.node.id, proposals.clone());
         // A joining follower holds back the high watermark until the quorum confirms that it is not in the ISR.
-        let changed = self.metadata.change_metadata_confirmed(ChangeCause::IsrUpdate, move |catalog| {
-            (isr_records(catalog.image(), node, &requested), ())
-        });
-        let changed = changed.await;
+        let changed = self.metadata.change_isrs(proposals.clone()).await;
         if let Err(error) = &changed {
             tracing::warn!("failed to update the ISR of {} partitions; retrying: {error}", proposals.len());
         }
