@@ -45,7 +45,7 @@ fn slow_senders_of_large_requests_arrive_although_others_wait_for_their_memory()
             let (mut client, large) = (broker.client(), &large);
             scope.spawn(move || {
                 let frame = client.produce_frame(9, "t", partition, -1, large);
-                for piece in frame.chunks(frame.len() / 30 + 1) {
+                for piece in frame.chunks(frame.len() / 24 + 1) {
                     client.send_bytes(piece);
                     std::thread::sleep(Duration::from_millis(100));
                 }
