@@ -30,8 +30,10 @@ fn with_backlog() -> tempfile::TempDir {
                     shard.wait_for_capacity().await;
                 }
             }
+            if round % 5 == 4 {
+                shard.until_durable(shard.journal().last_ticket()).await.expect("online");
+            }
         }
-        shard.until_durable(shard.journal().last_ticket()).await.expect("online");
         assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
     });
     world.crash();

@@ -31,7 +31,9 @@ pub(super) fn placed(core: u16) -> [HostedPartition; 2] {
 /// Batches of the same offset have the same size, so a stale one would pass verification.
 pub(super) fn batch(offset: i64, fill: u8) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
-    builder.push(1_000 + offset, Some(&[offset as u8 % 3]), Some(&vec![fill; 9_000 + offset as usize]), &[]);
+    // The unique key survives compaction, at another position of its segment.
+    let key = if offset == 5 { 5 } else { offset as u8 % 3 };
+    builder.push(1_000 + offset, Some(&[key]), Some(&vec![fill; 9_000 + offset as usize]), &[]);
     let mut batch = builder.finish();
     batch[..8].copy_from_slice(&offset.to_be_bytes());
     batch[12..16].fill(0);

@@ -128,7 +128,9 @@ fn a_topic_that_becomes_compacted_is_backfilled_first() {
         let shard = open(w).await;
         let offsets = verify(&shard, 0, |_| 1).await;
         assert!(
-            offsets.ends_with(&Vec::from_iter(21..END)) && (offsets.len() == 9 || !completed),
+            offsets.contains(&5)
+                && offsets.ends_with(&Vec::from_iter(21..END))
+                && (offsets.len() == 10 || !completed),
             "{offsets:?}"
         );
         assert_unchanged(&shard, 1).await;
