@@ -170,3 +170,22 @@ fn a_missing_retained_file_is_refused_until_it_is_replaced() {
         close(&w, &shard).await;
     });
 }
+
+#[test]
+fn replay_allocates_no_space_for_the_deferred_ranges_of_an_active_segment() {
+    let hosted = || crate::storage::hosted(1, &TopicSettings::default());
+    let world = World::new(1);
+    world.run(async move |w| {
+        let shard = start(&w, &hosted(), 1).await.remove(0);
+        write(&w, &shard, 0, 0..100, 1).await;
+        checkpoint(&shard).await;
+        write(&w, &shard, 0, 100..101, 1).await;
+    });
+    world.crash();
+    world.run(async move |w| {
+        let before = w.used();
+        let recovered = recover(&w.disk(POOL), &hosted(), 1, w.now()).await.expect("recovery");
+        assert_eq!(recovered.report.batches, 1);
+        assert!(w.used() < before + 100_000, "disk usage grew from {before} to {}", w.used());
+    });
+}
