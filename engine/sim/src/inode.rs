@@ -389,6 +389,11 @@ impl Inode {
         self.platter.pages_held()
     }
 
+    /// Whether the flushed length of the file includes this page.
+    pub(crate) fn has_flushed_page(&self, page: usize) -> bool {
+        page < self.platter.pages.len()
+    }
+
     /// What the platter holds of a page.
     pub(crate) fn page(&self, page: usize) -> Vec<u8> {
         self.platter.pages[page].bytes().to_vec()

@@ -376,6 +376,9 @@ impl Storage {
     ) -> bool {
         let files = self.files(|other| kind_of(other) == kind_of(name));
         let Some((_, inode)) = files.iter().find(|(other, _)| other == name) else { return false };
+        if !inode.borrow().has_flushed_page(page) {
+            return false;
+        }
         let mut others = Vec::new();
         for (_, other) in &files {
             // A batch does not name its partition: at its own place in another file nothing tells it from the right one.

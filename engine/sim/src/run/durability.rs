@@ -6,7 +6,7 @@ use super::Op;
 use crate::random::Random;
 
 /// A `flush.messages` that no run reaches.
-const NEVER_FLUSHED: u64 = 1_000_000;
+pub(super) const NEVER_FLUSHED: u64 = 1_000_000;
 
 /// [`insert_changes`] adds one act for this many existing ones.
 const CHANGE_EVERY: usize = 8;

@@ -2,18 +2,20 @@
 
 use std::time::Duration;
 
+use engine::base::Site;
 use engine::config::CleanerSettings;
 use engine::io::{BLOCK, DiskOp};
 use engine::shard::ShardSettings;
 
 use super::Op;
 use super::backlog::BacklogPlan;
-use super::durability::{draw_flush_messages, insert_changes};
+use super::durability::{NEVER_FLUSHED, draw_flush_messages, insert_changes};
 use super::machine::{BEAT, BEATS_PER_ROUND};
 use super::topic_plan::TopicPlan;
 use crate::faults::{Buggify, SilentFault, StepSide};
 use crate::inode::PageCorruption;
 use crate::random::Random;
+use crate::sites::ALWAYS;
 
 /// The wall clock is set ahead or back by at most this, ms: a third of it or more is a jump.
 pub(super) const JUMP_MS_MAX: u64 = 3 * 3_600_000;
@@ -261,6 +263,11 @@ impl Plan {
         let scene = &mut self.scene;
         let random = &mut Random::new(scene.world_seed).split();
         scene.backlog = BacklogPlan::enabled(random);
+        if random.coin() {
+            // One file then holds both the truncated batches and those that take their positions.
+            (scene.settings.journal_bytes_first, scene.settings.journal_bytes) = (LARGE_BYTES, LARGE_BYTES);
+            scene.backlog.site_rates.insert(0, (Site::WriteAtOnce, ALWAYS));
+        }
         (scene.settings.extent_bytes_min, scene.settings.extent_bytes_min_reused) = (usize::MAX, usize::MAX);
         for topic in &mut scene.topics {
             topic.extents = true;
@@ -272,6 +279,9 @@ impl Plan {
         insert_changes(&mut self.ops, random, |random| match (random.index(topics), random.bits()) {
             (topic, draw) if scene.topics[topic].keys.is_some() => Act::Alter { topic, draw },
             (topic, draw) => Act::Cut { topic, draw },
+        });
+        self.insert_before_crashes(random, |topic, random| {
+            [(); 2].map(|()| Act::Cut { topic, draw: random.bits() })
         });
         self
     }
@@ -343,6 +353,25 @@ impl Plan {
             topic: random.index(topics),
             flush_messages: draw_flush_messages(random),
         });
+        self.insert_before_crashes(random, |topic, _| {
+            [NEVER_FLUSHED, 1].map(|flush_messages| Act::SetDurability { topic, flush_messages })
+        });
+    }
+
+    /// Before half of the crashes, inserts two acts on one topic, each followed by a write to it. This reaches states that
+    /// the next checkpoint would end.
+    fn insert_before_crashes(&mut self, random: &mut Random, draw: impl Fn(usize, &mut Random) -> [Act; 2]) {
+        for op in std::mem::take(&mut self.ops) {
+            if matches!(op.act, Act::Crash(_)) && random.coin() {
+                let topic = random.index(self.scene.topics.len());
+                for act in draw(topic, random) {
+                    self.ops.push(Op { after: Duration::from_micros(random.within(0..8_000)), act });
+                    let act = Act::Produce { topic, batches: 2, draw: random.bits() };
+                    self.ops.push(Op { after: Duration::ZERO, act });
+                }
+            }
+            self.ops.push(op);
+        }
     }
 }
 

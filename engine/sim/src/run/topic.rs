@@ -80,6 +80,8 @@ pub(super) struct Topic {
     /// One value in so many is larger than usual.
     large_every: u64,
     next_sequence: Cell<i32>,
+    /// The offset of the last truncation, or 0.
+    last_cut: Cell<i64>,
     orders: RefCell<VecDeque<ProducerCommand>>,
     ordered: Signal,
     unanswered: RefCell<VecDeque<SentBatch>>,
@@ -110,6 +112,7 @@ impl Topic {
             },
             large_every: if plan.extents { 2 } else { 8 },
             next_sequence: Cell::new(0),
+            last_cut: Cell::new(0),
             orders: RefCell::default(),
             ordered: Signal::new(),
             unanswered: RefCell::default(),
@@ -339,7 +342,10 @@ impl Topic {
         // What compaction took for the sake of a record that is cut would be missing: no leader asks for that.
         let places = if self.keys.is_some() { Vec::new() } else { self.ledger.borrow().places() };
         let (Ok(bounds), false) = (shard.bounds(key), places.is_empty()) else { return Ok(true) };
-        let to = places[Random::new(draw).index(places.len())].max(bounds.log_start.0);
+        // A segment starts at the last truncation, so truncating there again reuses its name and positions.
+        let repeated = Some(self.last_cut.get()).filter(|at| draw.is_multiple_of(3) && places.contains(at));
+        let to = repeated.unwrap_or(places[Random::new(draw).index(places.len())]).max(bounds.log_start.0);
+        self.last_cut.set(to);
         self.ledger.borrow_mut().begin_cut(bounds.log_start, to).map_err(told)?;
         self.hosted.borrow_mut().leader_epoch.0 += 1;
         let epoch = self.hosted.borrow().leader_epoch;

@@ -249,7 +249,7 @@ pub(super) async fn delete_records(clients: Rc<Clients>, topics: Rc<Topics>, dra
     let lasting = topics.lasting();
     let partition = lasting[random.index(lasting.len())].clone();
     let (start, end) = partition.ledger.borrow().known();
-    let offset = start + random.within(0..(end - start) as u64 + 1) as i64;
+    let offset = if random.coin() { end } else { start + random.within(0..(end - start) as u64 + 1) as i64 };
     partition.ledger.borrow_mut().ask_start(Offset(offset), false);
     let mut connection = clients.connect();
     let asked = deletion::Partition { partition_index: partition.key.index, offset };

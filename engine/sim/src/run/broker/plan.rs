@@ -153,6 +153,10 @@ impl Plan {
                 flush_messages: draw_flush_messages(random),
             });
         }
+        if scene.backlog.is_enabled() {
+            // These topics have no retention, so only DeleteRecords removes deferred segments.
+            insert_changes(&mut ops, &mut random, |random| Act::DeleteRecords { draw: random.bits() });
+        }
         Plan { scene, ops }
     }
 }

@@ -275,7 +275,14 @@ impl Plan {
             ("log.roll.ms", 3_000),
         ];
         let compaction = compaction.into_iter().filter(|_| self.has(Feature::Compaction));
-        settings.into_iter().chain(compaction).map(|(name, value)| (name, value.to_string())).collect()
+        // Retention removes the segments below a new log start offset, some of them before they are backfilled.
+        let retention = self.has(Feature::Backlog).then_some(("log.retention.check.interval.ms", 500));
+        settings
+            .into_iter()
+            .chain(compaction)
+            .chain(retention)
+            .map(|(name, value)| (name, value.to_string()))
+            .collect()
     }
 
     fn draw_ops(&self, random: &mut Random, brokers: usize) -> Vec<Op<Act>> {
