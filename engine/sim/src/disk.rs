@@ -317,11 +317,15 @@ impl Disk for SimDisk {
     }
 
     async fn allocate(&self, file: &File, len: u64) -> DiskResult<()> {
+        self.allocate_from(file, 0, len).await
+    }
+
+    async fn allocate_from(&self, file: &File, from: u64, len: u64) -> DiskResult<()> {
         let step = self.persist(DiskOp::Allocate, &file.name, 0, len as usize).await;
         self.operate(DiskOp::Allocate, &file.name).await?;
-        let len = len as usize;
-        self.grows(DiskOp::Allocate, &file.name, file.inode.borrow().allocated_bytes(0..len), len)?;
-        file.inode.borrow_mut().allocate(len);
+        let (from, len) = (from as usize, len as usize);
+        self.grows(DiskOp::Allocate, &file.name, file.inode.borrow().allocated_bytes(from..len), len - from)?;
+        file.inode.borrow_mut().allocate(from, len);
         self.persisted(step).await;
         Ok(())
     }

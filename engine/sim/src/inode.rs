@@ -227,12 +227,12 @@ impl Inode {
         range.len() - self.holes.range(range.start / BLOCK..range.end / BLOCK).count() * BLOCK
     }
 
-    /// Allocates the first `len` bytes, and extends the file if it is shorter.
-    pub(crate) fn allocate(&mut self, len: usize) {
+    /// Allocates the bytes `from..len`, and extends the file if it is shorter.
+    pub(crate) fn allocate(&mut self, from: usize, len: usize) {
         if len > self.len() {
             self.set_len(len);
         }
-        self.holes.retain(|page| page * BLOCK >= len);
+        self.holes.retain(|page| !(from..len).contains(&(page * BLOCK)));
     }
 
     /// What a read of this range sees.

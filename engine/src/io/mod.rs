@@ -273,6 +273,11 @@ pub trait Disk: Clone + 'static {
     /// Gives the file blocks up to `len` bytes and makes it at least that long. The new bytes
     /// read as zero.
     async fn allocate(&self, file: &Self::File, len: u64) -> DiskResult<()>;
+    /// Like `allocate`, but need not fill the holes before the block position `from`, which is below `len`.
+    async fn allocate_from(&self, file: &Self::File, from: u64, len: u64) -> DiskResult<()> {
+        let _ = from;
+        self.allocate(file, len).await
+    }
     /// Writes a whole chunk at a block position.
     async fn write(&self, file: &Self::File, at: u64, chunk: Self::Chunk) -> DiskResult<()>;
     /// As `write`, but through the page cache: the bytes survive the process, and a later `flush` makes them durable.

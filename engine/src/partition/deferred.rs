@@ -80,6 +80,11 @@ impl DeferredRanges {
         parts
     }
 
+    /// The ranges that begin in the same journal file as the first one.
+    pub(crate) fn in_oldest_file(&self) -> &[DeferredRange] {
+        self.0.chunk_by(|a, b| a.first.incarnation == b.first.incarnation).next().unwrap_or_default()
+    }
+
     /// Whether `segment` may get another range.
     pub(crate) fn has_capacity(&self, segment: Offset) -> bool {
         self.overlapping(segment, 0..u64::MAX).len() < RANGES_PER_SEGMENT_MAX

@@ -70,12 +70,27 @@ impl<D: Disk> Shard<D> {
         );
         inner.backfiller.retry_failed();
         while !inner.health.is_offline() {
-            if inner.space.is_low_on_space() {
+            if inner.backlog.is_space_tight() {
                 self.release_backlog_files().await?;
                 self.refresh_disk_space(inner.clock.now()).await?;
             }
             match inner.backfiller.backfill_oldest(URGENT_CONCURRENCY).await {
                 Ok(true) => {}
+                // A truncation or a move that began before the shutdown ends soon.
+                Ok(false)
+                    if inner.table.borrow().iter().any(|p| p.is_quiesced() && !p.deferred.is_empty()) =>
+                {
+                    inner.env.signals.ticked.wait().await
+                }
+                Ok(false) if self.stats().backlog_bytes > 0 => {
+                    let file = FileName::core_dir(inner.env.core);
+                    return result.and(Err(DiskError {
+                        op: DiskOp::Write,
+                        file,
+                        fault: DiskFault::NoSpace,
+                        errno: 0,
+                    }));
+                }
                 Ok(false) => break,
                 Err(error) => result = Err(error),
             }

@@ -68,6 +68,11 @@ impl<D: Disk> ShardEnv<D> {
         self.settings.get().unwrap_or(&self.recovery_settings)
     }
 
+    /// Whether the shard has not been opened yet.
+    pub(super) fn is_recovering(&self) -> bool {
+        self.settings.get().is_none()
+    }
+
     pub(super) fn configure(&self, settings: ShardSettings) {
         assert!(self.settings.set(settings).is_ok(), "a shard is opened only once");
     }

@@ -361,7 +361,11 @@ impl Disk for RingDisk {
     }
 
     async fn allocate(&self, file: &File, len: u64) -> DiskResult<()> {
-        self.run(DiskOp::Allocate, file, pin!(file.allocate(len))).await
+        self.allocate_from(file, 0, len).await
+    }
+
+    async fn allocate_from(&self, file: &File, from: u64, len: u64) -> DiskResult<()> {
+        self.run(DiskOp::Allocate, file, pin!(file.allocate(from, len))).await
     }
 
     async fn write(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {

@@ -13,7 +13,7 @@ use glommio::GlommioError;
 use glommio::io::{DmaFile, OpenOptions};
 use io_uring::types::{Fd, FsyncFlags};
 use io_uring::{opcode, squeue};
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{FallocateFlags, Mode, OFlags};
 
 use crate::blocking_fs;
 use crate::chunk::{Buf, Chunk};
@@ -178,13 +178,19 @@ impl File {
         }
     }
 
-    /// Gives it blocks up to a length.
-    pub(crate) async fn allocate(&self, len: u64) -> io::Result<()> {
+    /// Allocates the bytes `from..len`.
+    pub(crate) async fn allocate(&self, from: u64, len: u64) -> io::Result<()> {
         match self.inner.direct() {
             DirectFile::Own(file, ring) => {
-                let allocate = opcode::Fallocate::new(Fd(file.as_raw_fd()), len).build();
+                let allocate = opcode::Fallocate::new(Fd(file.as_raw_fd()), len - from).offset(from).build();
                 // SAFETY: it points to nothing.
                 unsafe { self.run(ring, allocate, ()) }.await.map(drop)
+            }
+            // glommio can allocate only from the start of a file.
+            DirectFile::Glommio(_) if from > 0 => {
+                let fd = self.inner.fd().try_clone_to_owned()?;
+                blocking(move || Ok(rustix::fs::fallocate(fd, FallocateFlags::empty(), from, len - from)?))
+                    .await
             }
             DirectFile::Glommio(file) => {
                 let file = file.clone();

@@ -10,8 +10,9 @@ use futures_util::future::join_all;
 use super::state::Backfiller;
 use super::step::STEP_BYTES;
 use crate::base::{Instant, Site, buggify};
-use crate::io::{Disk, DiskResult};
+use crate::io::{BLOCK, Disk, DiskResult};
 use crate::shard::backlog::read::Unreadable;
+use crate::shard::space::admission::AppendPurpose;
 use crate::shard::transfer::yield_now;
 
 /// The number of partitions that are backfilled concurrently when the work cannot wait.
@@ -44,7 +45,7 @@ impl<D: Disk> Backfiller<D> {
     pub(in crate::shard) async fn run_backfill(&self) {
         while !self.health.is_draining() && !self.health.is_closing() && !self.env.settings().read_only {
             let concurrency = self.concurrency();
-            if concurrency == 0 || self.backfill_oldest(concurrency).await == Ok(false) {
+            if concurrency == 0 || self.backfill_oldest(concurrency).await != Ok(true) {
                 self.env.signals.ticked.wait().await;
             }
         }
@@ -55,32 +56,55 @@ impl<D: Disk> Backfiller<D> {
         if self.backlog.is_empty() || buggify(Site::HoldBackfill) {
             return 0;
         }
-        if self.space.is_low_on_space() || self.backlog.wastes_space() {
+        if self.backlog.is_space_tight() || self.backlog.wastes_space() {
             self.backlog.refresh();
         }
-        if self.space.is_low_on_space() {
+        if self.backlog.is_space_tight() {
             // Use more space only once the files that are already copied have been released.
             usize::from(!self.backlog.needs_checkpoint())
         } else if self.backlog.wastes_space() {
             URGENT_CONCURRENCY
         } else {
-            usize::from(self.buffer.has_spare_bandwidth(STEP_BYTES, self.clock.now().mono))
+            usize::from(self.backlog.has_spare_bandwidth(STEP_BYTES, self.clock.now().mono))
         }
     }
 
-    /// Takes one step for up to `count` partitions that need the oldest file. Returns false if there is none.
+    /// Takes one step for up to `count` partitions that need the oldest file. Returns false if there is none,
+    /// or if the disk cannot take the rest of that file.
     ///
     /// # Errors
     /// Returns the error of a failed step. That partition is skipped for a while, or for the rest of a shutdown.
     pub(in crate::shard) async fn backfill_oldest(&self, count: usize) -> DiskResult<bool> {
-        let slots = self.oldest_partitions(count);
-        if slots.is_empty() {
+        let slots = self.oldest_partitions();
+        if slots.is_empty() || self.backlog.is_space_tight() && !self.can_release_file(&slots).await {
             return Ok(false);
         }
-        let steps = join_all(slots.into_iter().map(|slot| self.step_or_postpone(slot))).await;
+        let steps = join_all(slots.into_iter().take(count).map(|slot| self.step_or_postpone(slot))).await;
         // A step may end without I/O.
         yield_now().await;
         steps.into_iter().collect::<DiskResult<()>>().map(|()| true)
+    }
+
+    /// Whether there is space for all that these partitions need from the oldest file. A partial copy would use up the
+    /// disk's reserve and release nothing.
+    async fn can_release_file(&self, slots: &[u32]) -> bool {
+        let mut bytes = 0;
+        for &slot in slots {
+            let Some((key, ranges)) = self
+                .table
+                .borrow_mut()
+                .partition(slot)
+                .map(|p| (p.key, p.deferred.in_oldest_file().to_vec()))
+            else {
+                continue;
+            };
+            for range in ranges {
+                // The step reports a read error.
+                let end = self.backlog.end_of_first_file(key, &range).await.unwrap_or(range.start);
+                bytes += range.end.min(end + BLOCK as u64) - range.start;
+            }
+        }
+        self.space.admits(AppendPurpose::Commit, bytes)
     }
 
     /// Ends the delay for partitions whose backfill has failed.
@@ -88,7 +112,7 @@ impl<D: Disk> Backfiller<D> {
         self.table.borrow_mut().iter_mut().for_each(|partition| partition.backfill_retry_at = Instant(0));
     }
 
-    fn oldest_partitions(&self, count: usize) -> Vec<u32> {
+    fn oldest_partitions(&self) -> Vec<u32> {
         let (table, now) = (self.table.borrow(), self.clock.now().mono);
         let candidates = table.slots().iter().zip(0..).filter_map(|(partition, slot)| {
             let partition =
@@ -96,7 +120,7 @@ impl<D: Disk> Backfiller<D> {
             Some((partition.deferred.as_slice().first()?.first.incarnation, slot))
         });
         let oldest = candidates.clone().map(|(file, _)| file).min();
-        candidates.filter(|(file, _)| Some(*file) == oldest).take(count).map(|(_, slot)| slot).collect()
+        candidates.filter(|(file, _)| Some(*file) == oldest).map(|(_, slot)| slot).collect()
     }
 
     async fn step_or_postpone(&self, slot: u32) -> DiskResult<()> {

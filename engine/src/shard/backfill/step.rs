@@ -115,7 +115,7 @@ impl<D: Disk> Backfiller<D> {
         let Some((log, range)) = self.first_range(slot) else { return Ok(None) };
         self.segment_reader.free_memory_for_read(&self.env.disk);
         let mut end = range.end.min(range.start + STEP_BYTES);
-        if self.space.is_low_on_space() {
+        if self.backlog.is_space_tight() {
             // Stop just after the oldest journal file, so that it is released before more space is used.
             let boundary = self.backlog.end_of_first_file(log.partition, &range).await?;
             end = end.min((boundary + 1).next_multiple_of(BLOCK as u64));

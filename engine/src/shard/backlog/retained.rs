@@ -111,7 +111,7 @@ impl<D: Disk> Backlog<D> {
         let state = self.state.borrow();
         let is_worthwhile = state.bytes == 0 || state.obsolete_files >= self.env.settings().journal_files;
         let is_idle = !self.buffer.is_disk_saturated() || self.health.is_draining();
-        state.obsolete_files > 0 && (is_worthwhile && is_idle || self.space.is_low_on_space())
+        state.obsolete_files > 0 && (is_worthwhile && is_idle || self.is_space_tight())
     }
 
     /// Starts the list of files for a checkpoint. Call it before capturing the first partition.
@@ -174,7 +174,7 @@ impl<D: Disk> Backlog<D> {
     /// Refills the journal's ring from the spare files, and deletes those that are unlikely to be reused.
     pub(in crate::shard) async fn release_spare_files(&self) {
         let expects_reuse =
-            self.buffer.is_disk_saturated() && !self.space.is_low_on_space() && !self.health.is_draining();
+            self.buffer.is_disk_saturated() && !self.is_space_tight() && !self.health.is_draining();
         let keep = if expects_reuse { SPARE_FILES_MAX } else { 0 };
         {
             let spare = &mut self.state.borrow_mut().spare;

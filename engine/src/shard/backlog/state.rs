@@ -3,9 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
+use std::time::Duration;
 
 use super::map::{JournalMap, MappedBatch};
-use crate::base::{Signal, Site, buggify};
+use crate::base::{Instant, Signal, Site, buggify};
 use crate::io::{BLOCK, Disk, DiskError, IO_BYTES_MAX};
 use crate::partition::hosted::Partition;
 use crate::partition::next_write::GatheredWrite;
@@ -19,6 +20,9 @@ use crate::shard::table::state::PartitionTable;
 
 /// Batches that are smaller on average are always copied, because each would cost a disk read of its own.
 const AVERAGE_BATCH_BYTES_MIN: usize = BLOCK;
+
+/// The bandwidth estimate sees only completed frames, so one in flight for this long overrides it.
+const STALLED_FRAME_AGE: Duration = Duration::from_millis(200);
 
 /// The number of checkpoint files of a core.
 pub(super) const CHECKPOINT_SLOTS: u8 = 2;
@@ -135,9 +139,17 @@ impl<D: Disk> Backlog<D> {
             self.env.stats().backlog_limit_hits += u64::from(limit > 0);
             return false;
         }
-        // Every file of the ring may be retained, and must then be replaced.
-        let has_space = !self.space.is_low_on_space() && self.space.has_space_for(self.ring_bytes());
-        has_space && !self.health.is_draining() && self.wasted_bytes() <= total
+        !self.is_space_tight() && !self.health.is_draining() && self.wasted_bytes() <= total
+    }
+
+    /// Whether the disk could not take replacements for all files of the ring, each of which may become retained.
+    pub(in crate::shard) fn is_space_tight(&self) -> bool {
+        self.space.is_low_on_space() || !self.space.has_space_for(self.ring_bytes())
+    }
+
+    /// Whether an optional write of `bytes` would leave the journal enough bandwidth.
+    pub(in crate::shard) fn has_spare_bandwidth(&self, bytes: u64, now: Instant) -> bool {
+        self.journal.oldest_frame_age() < STALLED_FRAME_AGE && self.buffer.has_spare_bandwidth(bytes, now)
     }
 
     /// Whether the retained files exceed 1.25 times the backlog, so that backfill cannot wait for spare bandwidth.

@@ -183,22 +183,25 @@ impl<D: Disk> SegmentWriter<D> {
     /// Grows a segment file ahead of a write of `appended` bytes, without using reserved disk space. Running out of
     /// space is not an error here, because the data itself may still fit.
     async fn preallocate_segment(&self, slot: u32, file: &D::File, appended: usize) -> DiskResult<()> {
-        if self.space.space_level() != SpaceLevel::Plenty {
+        // Recovery does not know how much space is free.
+        if self.env.is_recovering() || self.space.space_level() != SpaceLevel::Plenty {
             return Ok(());
         }
-        let bytes = {
+        let (from, bytes) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             let Some(bytes) = partition.segment_growth(appended) else { return Ok(()) };
-            let additional = bytes.saturating_sub(partition.segment.reserved);
+            // Deferred ranges must stay holes, or their bytes would take space twice.
+            let from = partition.segment.aligned;
+            let additional = bytes.saturating_sub(partition.segment.reserved.max(from));
             if !self.space.has_space_for(additional) || buggify(Site::NothingAhead) {
                 partition.segment.allocated = partition.segment.reserved;
                 return Ok(());
             }
             self.space.record_admitted(additional);
-            bytes
+            (from, bytes)
         };
-        let allocated = self.env.disk.allocate(file, bytes).await;
+        let allocated = self.env.disk.allocate_from(file, from, bytes).await;
         if let Err(error) = &allocated
             && !self.space.record_if_out_of_space(error)
         {

@@ -195,3 +195,30 @@ fn nearly_full_disk_gets_the_retained_files_back() {
         check(&shard, 0..60).await;
     });
 }
+
+#[test]
+fn backfill_keeps_the_reserve_if_it_cannot_release_a_file() {
+    crashed_with_backlog(6, 25).run(async |w| {
+        let shard = open(&w).await;
+        shard.space().set_space_limits(SpaceLimits { floor: Some(4 << 20), ballast: 0, shards: 1 });
+        // Above the critical level, there is space for one partition's part of a journal file but not for both.
+        let capacity = w.used() + (2 << 20) + 180_000;
+        w.faults(|f| f.capacity = Some(capacity));
+        shard.poll_disk_space(w.now()).await.unwrap();
+        force(&[]);
+        w.sleep(5 * SECOND).await;
+        assert_eq!(shard.stats().backlog_bytes_backfilled, 0);
+        assert!(shard.close(w.now()).await.is_err());
+    });
+}
+
+#[test]
+fn preallocation_leaves_deferred_ranges_unallocated() {
+    crashed_with_backlog(7, 25).run(async |w| {
+        let shard = open_with(&w, Some(0)).await;
+        send(&w, &shard, 25..26).await;
+        w.sleep(SECOND).await;
+        let lengths: usize = w.files(|_| true).iter().map(|(_, bytes)| bytes.len()).sum();
+        assert!(lengths as u64 - w.used() >= shard.stats().backlog_bytes);
+    });
+}
