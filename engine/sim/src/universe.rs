@@ -34,16 +34,6 @@ pub struct Universe {
     steps: Cell<u64>,
 }
 
-/// Tasks hold their machine and it holds them, so nothing of a run would ever be given back.
-impl Drop for Universe {
-    fn drop(&mut self) {
-        // What a failed assertion has left half done may fail another one.
-        if !std::thread::panicking() {
-            self.machines.iter().for_each(World::kill);
-        }
-    }
-}
-
 impl Universe {
     /// So many machines with empty disks.
     #[must_use]

@@ -28,10 +28,25 @@ pub const STEPS_MAX: u64 = 4_000_000;
 /// The wall clock when a world begins, milliseconds since the epoch.
 pub const WALL_AT_START: i64 = 1_700_000_000_000;
 
-/// A machine. Cloning shares it.
-#[derive(Clone)]
+/// A machine. Cloning shares it. Dropping the original ends its tasks, whose clones would otherwise leak the disk.
 pub struct World {
     pub(crate) inner: Rc<Inner>,
+    is_original: bool,
+}
+
+impl Clone for World {
+    fn clone(&self) -> World {
+        World { inner: self.inner.clone(), is_original: false }
+    }
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        // After a failed assertion, a task's destructor could fail another one.
+        if self.is_original && !std::thread::panicking() {
+            self.kill();
+        }
+    }
 }
 
 type Task = Pin<Box<dyn Future<Output = ()>>>;
@@ -159,7 +174,7 @@ impl World {
             checks: RefCell::default(),
             never_checks: Cell::new(false),
         };
-        World { inner: Rc::new(inner) }
+        World { inner: Rc::new(inner), is_original: true }
     }
 
     /// A core's view of the disk, with a pool of its own of `pool_bytes`.

@@ -7,7 +7,7 @@ use engine::base::{CoreId, Offset, PartitionKey, TopicId};
 use engine::config::TopicSettings;
 use engine::io::{Disk, FileName};
 use engine::record::{BatchBuilder, BatchHeader, Codec};
-use engine::shard::{AppendError, Shard};
+use engine::shard::{AppendError, Shard, ShardSettings};
 use sim::joined;
 use sim::{SimDisk, World};
 
@@ -33,7 +33,9 @@ fn settings() -> TopicSettings {
 
 async fn open(world: &World) -> Shard<SimDisk> {
     let hosted = [1, 2].map(|topic| on_core(0, key(topic), &settings()));
-    let (shard, _) = storage::open(world, 8 << 20, &hosted, storage::journals(4 * MIB)).await;
+    // The files of deferred segments are not reused.
+    let settings = ShardSettings { backlog_bytes_max: Some(0), ..storage::journals(4 * MIB) };
+    let (shard, _) = storage::open(world, 8 << 20, &hosted, settings).await;
     world.run_clock(&shard, Duration::from_millis(50));
     shard
 }
