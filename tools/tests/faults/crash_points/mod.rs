@@ -87,6 +87,10 @@ impl Place {
     /// Starts a broker that dies at a step.
     fn start_doomed(&self, case: &Case) -> Result<Process, Ended> {
         let mut command = self.command();
+        // A busy machine builds a backlog, and segments with deferred blocks are neither reused nor preallocated.
+        if ["rename free", "allocate log"].iter().any(|step| case.step.ends_with(step)) {
+            command.args(["--set", "journal.backlog_bytes=0"]);
+        }
         command.env("FAILPOINT", &case.step).env("FAILPOINT_HIT", case.hit.to_string());
         command.env("FAILPOINT_WHILE", self.armed());
         Process::run(&mut command)
