@@ -14,6 +14,7 @@ use crate::partition::stored::PartitionState;
 use crate::shard::backlog::read::Unreadable;
 use crate::shard::components::Shard;
 use crate::shard::settings::CoreState;
+use crate::shard::space::admission::CRITICAL_FREE_BYTES;
 
 impl<D: Disk> Recovery<D> {
     /// Checks that the retained journal files exist. A cluster member continues without them, and repairs their records
@@ -36,9 +37,24 @@ impl<D: Disk> Recovery<D> {
 
     /// Retains the journal files that deferred ranges refer to. Call it after the replay, which determines the ranges
     /// that truncation and retention have left, and before the new checkpoints.
-    pub(super) async fn restore_backlog(&self) -> DiskResult<()> {
-        for &core in self.old_checkpoints.keys() {
-            self.backfill_leaving(core).await?;
+    pub(super) async fn restore_backlog(&self) -> Result<(), RecoveryError> {
+        let leaving: Vec<_> =
+            self.old_checkpoints.keys().map(|&core| (core, self.take_backlog_leaving(core))).collect();
+        let bytes: u64 = leaving
+            .iter()
+            .flat_map(|(_, partitions)| partitions)
+            .map(|(_, state)| state.deferred.bytes())
+            .sum();
+        if bytes > 0 {
+            // No journal file is released until the copy is complete, so a partial copy would only fill the disk.
+            let (needed, free) = (bytes + bytes.min(CRITICAL_FREE_BYTES), self.disk.space().await?.free);
+            if needed > free {
+                return Err(RecoveryError::NoSpaceForBacklog { needed, free });
+            }
+            tracing::info!(bytes, "copying the backlog of partitions that change cores to their segments");
+        }
+        for (core, partitions) in leaving.into_iter().filter(|(_, partitions)| !partitions.is_empty()) {
+            self.backfill_leaving(core, partitions).await?;
         }
         for (core, shard) in &self.shards {
             if let Some(checkpoint) = self.old_checkpoints.get(core) {
@@ -49,17 +65,11 @@ impl<D: Disk> Recovery<D> {
     }
 
     /// Completes the segments of the partitions that leave `core`, because a core reads only its own journal files.
-    async fn backfill_leaving(&self, core: CoreId) -> DiskResult<()> {
-        let partitions = self.take_backlog_leaving(core);
-        if partitions.is_empty() {
-            return Ok(());
-        }
-        let bytes: u64 = partitions.iter().map(|(_, state)| state.deferred.bytes()).sum();
-        tracing::info!(
-            core = core.0,
-            bytes,
-            "copying the backlog of partitions that change cores to their segments"
-        );
+    async fn backfill_leaving(
+        &self,
+        core: CoreId,
+        partitions: Vec<(HostedPartition, PartitionState)>,
+    ) -> DiskResult<()> {
         let slots = 0..partitions.len() as u32;
         let state =
             CoreState { core, next_sequence: 1, incarnation: 0, checkpoint_generation: 0, partitions };

@@ -45,6 +45,18 @@ pub enum RecoveryError {
          one to start without those records"
     )]
     MissingBacklog(FileName),
+    /// The disk cannot hold a second copy of the backlog of the partitions that change cores.
+    #[error(
+        "moving partitions between cores needs {} MiB of free space for their journal backlog, but only {} MiB are \
+         free: free more space, or run `ringlog log seal` before changing the number of cores",
+        .needed.div_ceil(1 << 20), .free >> 20
+    )]
+    NoSpaceForBacklog {
+        /// The required free bytes.
+        needed: u64,
+        /// The available bytes.
+        free: u64,
+    },
     /// The file uses a newer format than this version supports.
     #[error("{0} has a newer format: use the version of Ringlog that wrote it")]
     NewerFormat(FileName),
@@ -72,7 +84,7 @@ impl LossPolicy {
                 | RecoveryError::JournalGap { .. }
                 | RecoveryError::MissingBacklog(_)
                 | RecoveryError::JournalHeader(_) => true,
-                RecoveryError::NewerFormat(_) => false,
+                RecoveryError::NewerFormat(_) | RecoveryError::NoSpaceForBacklog { .. } => false,
             }
     }
 }

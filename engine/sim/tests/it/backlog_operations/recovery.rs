@@ -189,3 +189,16 @@ fn replay_allocates_no_space_for_the_deferred_ranges_of_an_active_segment() {
         assert!(w.used() < before + 100_000, "disk usage grew from {before} to {}", w.used());
     });
 }
+
+#[test]
+fn a_change_of_cores_is_refused_if_the_backlog_does_not_fit() {
+    with_backlog(0, 1).run(async |w| {
+        let used = w.used();
+        w.faults(|faults| faults.capacity = Some(used + 150_000));
+        let refused = recover(&w.disk(POOL), &placed(1), 2, w.now()).await.err();
+        assert!(matches!(refused, Some(RecoveryError::NoSpaceForBacklog { .. })), "{refused:?}");
+        assert_eq!(w.used(), used);
+        w.faults(|faults| faults.capacity = None);
+        assert_unchanged(&open(&w).await, 0).await;
+    });
+}
