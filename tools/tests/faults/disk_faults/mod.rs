@@ -166,7 +166,9 @@ fn a_power_cut_under_load_loses_nothing_that_was_acknowledged() {
 #[test]
 fn a_power_cut_loses_nothing_that_was_written_over_a_segment_that_retention_took() {
     let mut rig = Rig::with(Fault::PowerLoss);
-    let settings = [&SETTINGS[..], &["log.retention.check.interval.ms=50"]].concat();
+    // A segment with deferred blocks would not be reused.
+    let settings =
+        [&SETTINGS[..], &["log.retention.check.interval.ms=50", "journal.backlog_bytes=0"]].concat();
     let process = Process::start(&rig.data(), "0", &settings);
     let mut client = process.client();
     // Files below 1 MiB are not kept. One of these holds 23 records.
