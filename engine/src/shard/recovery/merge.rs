@@ -4,7 +4,8 @@
 
 use super::coverage::CheckpointCoverage;
 use super::error::{LossPolicy, RecoveryError};
-use super::replay::{FrameReader, ReadFrame, ReplayEnd, ScanStep};
+use super::read_frame::{ReadFrame, ScanStep};
+use super::replay::{FrameReader, ReplayEnd};
 use crate::base::CoreId;
 use crate::io::Disk;
 use crate::journal::{Lane, PerLane};

@@ -8,6 +8,7 @@
 //! | `coverage` | the frames and files that a checkpoint makes unnecessary to read |
 //! | `merge` | merges the frames of a core's two lanes |
 //! | `replay` | reads one lane's frames in sequence order |
+//! | `read_frame` | the outcomes of reading one frame |
 //! | `replay_file` | reads one journal file, working around unreadable blocks |
 //! | `stabilize` | ensures that later starts read the same journal contents |
 //! | `apply` | applies a journal entry to its partition |
@@ -26,6 +27,7 @@ mod finish;
 pub(super) mod merge;
 mod numbering;
 mod ownership;
+pub(super) mod read_frame;
 pub(super) mod recover;
 pub(super) mod removed_cores;
 pub(super) mod replay;

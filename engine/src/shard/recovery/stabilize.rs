@@ -8,7 +8,8 @@ use std::ops::Range;
 use zerocopy::IntoBytes;
 
 use super::error::RecoveryError;
-use super::replay::{FrameReader, ReadFrame, set_aside_name};
+use super::read_frame::ReadFrame;
+use super::replay::{FrameReader, set_aside_name};
 use super::replay_file::{ReplayFile, SkippedBlocks};
 use crate::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, write_again};
 use crate::journal::{EntryKind, Lane};
