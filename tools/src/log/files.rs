@@ -43,4 +43,3 @@ pub(super) fn core_dirs(root: &Path) -> anyhow::Result<Vec<(u16, PathBuf)>> {
     found.sort();
     Ok(found)
 }
-

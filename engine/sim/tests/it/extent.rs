@@ -417,4 +417,3 @@ fn a_flush_that_ends_well_on_a_journal_file_that_failed_acknowledges_nothing() {
     }
     assert!(held > 20 && acknowledged > 20, "{held} times held, {acknowledged} times acknowledged");
 }
-

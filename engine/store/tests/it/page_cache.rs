@@ -66,4 +66,3 @@ fn a_read_that_is_given_up_keeps_its_buffer_until_the_thread_is_through() {
         assert_eq!(disk.pool_free(), POOL);
     });
 }
-
