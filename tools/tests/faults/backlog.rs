@@ -168,9 +168,15 @@ fn the_backlog_outlives_a_failed_journal() {
         rig.fail_writes(true);
         until_within(PATIENCE, "the journal fails", || broker.metric("ringlog_journals_failed") > 0);
         rig.fail_writes(false);
-        until_within(PATIENCE, "the core is online", || broker.metric("ringlog_offline") == 0);
-        broker.stop();
+        let checkpoints = || broker.metric("ringlog_checkpoints_total");
+        let before = checkpoints();
+        until_within(2 * PATIENCE, "checkpoints succeed again", || checkpoints() >= before + 2);
+        assert!(backlog_bytes(&broker) > 0, "the kill must leave a backlog");
+        broker.kill();
     });
+    // Linux reports a past write error to the next sync of the file system, which would fail one start.
+    let synced = rustix::fs::syncfs(std::fs::File::open(rig.data()).expect("the data directory"));
+    eprintln!("file system sync after the write errors: {synced:?}");
     assert_nothing_lost(&start(&rig.data(), &[]), &mut producers);
 }
 
