@@ -124,7 +124,7 @@ class JavaClients:
     RATE, PARTITIONS = 15_000, 100
 
     def __init__(self, options: Namespace, package: clusters.KafkaPackage) -> None:
-        command = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", f"{package.home}/lib/*", f"{clusters.PEERS}/kafka/JavaClients.java"]
+        command = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", f"{package.home}/lib/*", f"{rig.ROOT}/perf/JavaClients.java"]
         with open(f"{options.out}/java-clients.log", "ab") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, bufsize=0)
 
