@@ -9,6 +9,7 @@ use super::reply::Reply;
 use crate::io::Pieces;
 
 /// A response in an outbox. It moves to the heap only when it is shared, so plain sends do not allocate.
+#[expect(clippy::large_enum_variant, reason = "boxing would allocate for every response")]
 pub(super) enum QueuedReply<P> {
     Owned(Reply<P>),
     Shared(Rc<Reply<P>>),
