@@ -99,6 +99,7 @@ fn plan(bug: Bug, seed: u64) -> Box<dyn SimulationPlan> {
         | Bug::FlushNewestRelaxedFile
         | Bug::ChangeLaneUnflushed
         | Bug::OmitRelaxedMark => Box::new(Plan::relaxed(seed)),
+        Bug::AcknowledgeUnwritten => Box::new(Plan::relaxed(seed).with_kills()),
         Bug::TrimTooSoon => Box::new(Plan::tight(seed)),
         Bug::CommitTooEarly
         | Bug::LoseCommits

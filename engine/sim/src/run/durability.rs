@@ -28,6 +28,10 @@ pub(super) fn insert_changes<A>(ops: &mut Vec<Op<A>>, random: &mut Random, draw:
 ///
 /// `promised` yields the end offset of each acknowledged or consumed batch, with the `flush.messages` under which it was
 /// appended. Fewer than that many records up to its end may be lost, so a durable batch also protects all earlier ones.
-pub(super) fn flushed_end(promised: impl Iterator<Item = (i64, u64)>) -> i64 {
+///
+/// Only durable batches count if the disk `had_errors`: a failed flush may drop relaxed frames that were already
+/// acknowledged, and later flushes do not close that gap until the next checkpoint.
+pub(super) fn flushed_end(promised: impl Iterator<Item = (i64, u64)>, had_errors: bool) -> i64 {
+    let promised = promised.filter(|(_, flush_messages)| *flush_messages == 1 || !had_errors);
     promised.map(|(end, flush_messages)| end.saturating_sub_unsigned(flush_messages - 1)).fold(0, i64::max)
 }

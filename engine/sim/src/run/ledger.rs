@@ -144,9 +144,9 @@ impl Ledger {
     }
 
     /// Withdraws the promises for batches that `flush.messages` allows a power loss to take.
-    pub(crate) fn forgive(&mut self) {
+    pub(crate) fn forgive(&mut self, had_errors: bool) {
         let promised = self.given.values().filter(|given| given.promised);
-        let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)));
+        let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)), had_errors);
         self.given.iter_mut().for_each(|(base, given)| given.promised = *base < flushed);
         self.forgiven = true;
     }
@@ -483,7 +483,7 @@ mod tests {
             ledger.give(Offset(base), 1, vec![0; 100], LeaderEpoch(0), 0)?;
         }
         if is_relaxed {
-            ledger.forgive();
+            ledger.forgive(false);
         }
         ledger.ends_at(Offset(1), Offset(2))?;
         ledger.starts_at(Offset(1))

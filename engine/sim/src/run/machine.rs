@@ -321,7 +321,7 @@ impl Machine {
     pub(super) fn stopped(&mut self, power: bool) {
         self.tell_time();
         self.story.crashes += 1;
-        self.topics.iter().for_each(|t| t.crashed(power));
+        self.topics.iter().for_each(|t| t.crashed(power, self.world.has_errors()));
     }
 
     fn spread(&mut self, random: &mut Random) {

@@ -286,6 +286,17 @@ impl Plan {
         self
     }
 
+    /// Turns every crash into a kill, after which even relaxed topics must keep all acknowledged records.
+    #[must_use]
+    pub fn with_kills(mut self) -> Plan {
+        for op in &mut self.ops {
+            if let Act::Crash(crash) = &mut op.act {
+                *crash = Crash { end: StopKind::Kill, ..crash.plain() };
+            }
+        }
+        self
+    }
+
     /// The same on a disk that lies.
     #[must_use]
     pub fn lied_to(mut self, lie: SilentFault) -> Plan {

@@ -192,7 +192,7 @@ const BY_JOURNAL: [(&str, u64); 9] = [
     ("two_lane_crashes", 32),
     ("maps_rebuilt", 32),
     ("backlogs_full", 50),
-    ("copies_skipped", 100),
+    ("copies_skipped", 200),
 ];
 
 /// What only worlds do whose clients send frames: topics come and go, and there are groups.

@@ -105,10 +105,14 @@ fn a_start_that_is_cut_behind_its_checkpoint_leaves_word_of_the_damage() {
 #[test]
 fn a_start_without_its_newer_checkpoint_ends_where_the_journal_does_not_reach_back() {
     let (mut refused, mut went_on) = (0, 0);
-    for frames in 10..60 {
+    // The first journal file is reused after about 80 frames.
+    for frames in (10..170).step_by(2) {
         for slot in 0..2 {
             let world = after_frames(frames as u64, frames);
-            if !world.harm(&format!("cores/0/checkpoint-{slot}"), 0, PageCorruption::Bit) {
+            // If the crash interrupted a checkpoint, there is no second one to fall back to.
+            let slots = world.files(|name| name.contains("/checkpoint-"));
+            let is_torn = slots.iter().any(|(_, bytes)| Checkpoint::decode(bytes).is_none());
+            if is_torn || !world.harm(&format!("cores/0/checkpoint-{slot}"), 0, PageCorruption::Bit) {
                 continue;
             }
             match recovered(&world) {

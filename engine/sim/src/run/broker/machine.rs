@@ -166,6 +166,7 @@ impl Machine {
             self.judge()?;
         }
         self.story.requests += life.clients.sent.get();
+        self.check_journals(&life, false)?;
         self.down(true, false);
         drop(life);
         let Some(life) = self.start(None)? else { return Ok(()) };
@@ -180,6 +181,7 @@ impl Machine {
         if self.acknowledged() == before && is_whole {
             return Err("a healthy broker takes no records".to_owned());
         }
+        self.check_journals(&life, false)?;
         self.down(false, false);
         drop(life);
         self.start(None).map(drop)
@@ -292,10 +294,9 @@ impl Machine {
         self.story.requests += life.clients.sent.get();
         for core in &life.clients.node.cores {
             maintenance::judge(&core.shard, self.scene.weather == FaultProfile::Fair, &mut self.story)?;
-            check_limit(&core.shard, self.backlog_limit, is_closed)?;
-            self.story.count_journal(&core.shard.stats(), !is_closed);
             self.story.moved_live += core.counters.partitions_moved.get();
         }
+        self.check_journals(&life, is_closed)?;
         self.down(crash.end != StopKind::Kill, is_closed);
         if let Some(draw) = crash.spread {
             self.story.moved += 1;
@@ -305,6 +306,14 @@ impl Machine {
             self.damage.harm(&self.world, rot);
         }
         Ok(())
+    }
+
+    /// Checks the backlog limit and collects the journal counters of a broker that is about to go down.
+    fn check_journals(&mut self, life: &BrokerIncarnation, is_closed: bool) -> CheckResult {
+        life.clients.node.cores.iter().try_for_each(|core| {
+            self.story.count_journal(&core.shard.stats(), !is_closed);
+            check_limit(&core.shard, self.backlog_limit, is_closed)
+        })
     }
 
     /// The machine is down, after a clean stop or without.
@@ -322,7 +331,10 @@ impl Machine {
         self.commits.borrow_mut().stopped();
         self.crew.stopped();
         self.producers.iter().for_each(|producer| producer.stopped());
-        self.topics.all().iter().for_each(|partition| partition.stopped(power && !is_closed));
+        self.topics
+            .all()
+            .iter()
+            .for_each(|partition| partition.stopped(power && !is_closed, self.world.has_errors()));
     }
 
     fn acknowledged(&self) -> u64 {

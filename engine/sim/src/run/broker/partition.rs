@@ -7,7 +7,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::iter::once;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -60,8 +59,8 @@ pub(super) struct Partition {
     pub(super) may_be_relaxed: bool,
     /// The highest `flush.messages` that may be in effect.
     flush_messages: Cell<u64>,
-    /// Acknowledged records below this offset must survive a power loss.
-    flushed_end: Cell<i64>,
+    /// The end offset and `flush.messages` of each batch that was acknowledged and cannot have been lost.
+    acknowledged: RefCell<Vec<(i64, u64)>>,
     pub(super) ledger: RefCell<Ledger>,
     sent: RefCell<BTreeMap<Vec<u8>, SentBatch>>,
     /// Acknowledged behind the ledger's end: how many records, by their first offset.
@@ -93,7 +92,7 @@ impl Partition {
             presence,
             may_be_relaxed: settings.is_relaxed(),
             flush_messages: Cell::new(settings.flush_messages),
-            flushed_end: Cell::new(0),
+            acknowledged: RefCell::default(),
             ledger: RefCell::new(Ledger::new(settings)),
             sent: RefCell::default(),
             ahead: RefCell::default(),
@@ -164,7 +163,7 @@ impl Partition {
             return Err(self.told(&format!("a batch is acknowledged at {base}, where another was read")));
         }
         let end = base + sent.records;
-        self.flushed_end.update(|flushed| flushed.max(flushed_end(once((end, sent.flush_messages)))));
+        self.acknowledged.borrow_mut().push((end, sent.flush_messages));
         let mut ahead = self.ahead.borrow_mut();
         let before = ahead.range(..end).next_back().filter(|(at, n)| **at != base && *at + *n > base);
         if let Some((at, _)) = before {
@@ -226,12 +225,14 @@ impl Partition {
     }
 
     /// The broker stopped.
-    pub(super) fn stopped(&self, power: bool) {
+    pub(super) fn stopped(&self, power: bool, had_errors: bool) {
         let mut ledger = self.ledger.borrow_mut();
         ledger.begin_life();
         if power && self.may_be_relaxed {
-            ledger.forgive();
-            self.ahead.borrow_mut().retain(|base, _| *base < self.flushed_end.get());
+            ledger.forgive(had_errors);
+            let flushed = flushed_end(self.acknowledged.borrow().iter().copied(), had_errors);
+            self.acknowledged.borrow_mut().retain(|(end, _)| *end <= flushed);
+            self.ahead.borrow_mut().retain(|base, _| *base < flushed);
         }
     }
 

@@ -377,7 +377,9 @@ impl Run {
             self.world.kill();
         } else {
             self.world.crash();
-            self.partitions.iter().for_each(|partition| partition.model.borrow_mut().lose_power());
+            self.partitions
+                .iter()
+                .for_each(|partition| partition.model.borrow_mut().lose_power(self.world.has_errors()));
         }
         Ok(())
     }

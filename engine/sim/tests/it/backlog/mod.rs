@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use engine::base::{LeaderEpoch, Offset, Site, decide};
 use engine::config::TopicSettings;
+use engine::io::{Disk, FileName, Open};
 use engine::record::HEADER_BYTES;
 use engine::shard::{Shard, ShardSettings, SpaceLimits};
 use sim::{SimDisk, World};
@@ -218,7 +219,11 @@ fn preallocation_leaves_deferred_ranges_unallocated() {
         let shard = open_with(&w, Some(0)).await;
         send(&w, &shard, 25..26).await;
         w.sleep(SECOND).await;
-        let lengths: usize = w.files(|_| true).iter().map(|(_, bytes)| bytes.len()).sum();
-        assert!(lengths as u64 - w.used() >= shard.stats().backlog_bytes);
+        let (disk, mut lengths) = (w.disk(1 << 20), 0);
+        for name in w.file_names(|_| true) {
+            let file = disk.open(&FileName::new(name), Open::Existing).await.unwrap();
+            lengths += disk.len(&file).await.unwrap();
+        }
+        assert!(lengths - w.used() >= shard.stats().backlog_bytes);
     });
 }
