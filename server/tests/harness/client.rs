@@ -70,7 +70,12 @@ impl Client {
     fn read_frame(&mut self) -> io::Result<()> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
-        self.answer.resize(i32::from_be_bytes(length) as usize, 0);
+        let length = i32::from_be_bytes(length) as usize;
+        // An unoptimised `resize` of a large response can take so long that the broker disconnects a stalled reader.
+        if length > self.answer.capacity() {
+            self.answer = vec![0; length];
+        }
+        self.answer.resize(length, 0);
         self.stream.read_exact(&mut self.answer)
     }
 
