@@ -183,6 +183,8 @@ fn a_power_cut_loses_nothing_that_was_written_over_a_segment_that_retention_took
         end += 1;
     };
     (0..20).for_each(|_| append(&mut client));
+    // Otherwise this segment could take the file that is meant for the next one.
+    until("the first segment has a file", || process.metric("ringlog_segment_bytes_total") > 0);
     for _ in 0..30 {
         assert_eq!(client.produce("old", 0, -1, &batch(&[&value(255)])).0, ErrorCode::None);
     }
