@@ -52,7 +52,7 @@ impl Member {
     }
 
     /// Joins for these topics, as often as it takes until the group has agreed: the partitions that are ours. `None` if it
-    /// is to stop before; a request that is under way waits for its response.
+    /// is to stop before; a request in flight waits for its response.
     pub(super) fn join(
         &mut self,
         cluster: &mut Cluster,
