@@ -15,6 +15,8 @@ const VERIFICATIONS_MAX: usize = 4;
 #[derive(Default)]
 struct PartitionRepair {
     attempts: usize,
+    /// Attempts that found the segment in use.
+    postponed: usize,
     /// Corrupt offsets, each with a peer that cannot read it either.
     missing_on: BTreeSet<(Offset, NodeId)>,
 }
@@ -61,8 +63,16 @@ impl RepairTracker {
         self.corrupt.remove(&key);
     }
 
+    /// Discounts an attempt that found the segment in use. Earlier failures still count, or frequent maintenance
+    /// would prevent a rebuild forever.
+    pub(crate) fn record_postponed(&mut self, key: PartitionKey) {
+        if let Some(repair) = self.corrupt.get_mut(&key) {
+            repair.postponed += 1;
+        }
+    }
+
     pub(crate) fn has_stalled(&self, key: PartitionKey) -> bool {
-        self.corrupt.get(&key).is_some_and(|repair| repair.attempts > ATTEMPTS_MAX)
+        self.corrupt.get(&key).is_some_and(|repair| repair.attempts > ATTEMPTS_MAX + repair.postponed)
     }
 
     pub(crate) fn record_response(&mut self, peer: NodeId, response: &VerifyLogResponse) {
@@ -141,5 +151,26 @@ impl RepairTracker {
 
     pub(crate) fn end_verification(&mut self, key: PartitionKey, peer: NodeId) {
         self.verifying.remove(&(key, peer));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::TopicId;
+
+    #[test]
+    fn a_busy_segment_neither_causes_nor_prevents_a_rebuild() {
+        let key = PartitionKey { topic: TopicId(uuid::Uuid::from_u128(1)), index: 0 };
+        let mut tracker = RepairTracker::default();
+        for _failure in 0..=ATTEMPTS_MAX {
+            for _ in 0..10 {
+                tracker.count_attempt(key);
+                tracker.record_postponed(key);
+                assert!(!tracker.has_stalled(key));
+            }
+            tracker.count_attempt(key);
+        }
+        assert!(tracker.has_stalled(key));
     }
 }

@@ -116,8 +116,10 @@ impl<R: Runtime> ReplicaRepair<R> {
     ) {
         let key = response.key;
         let repaired = self.shard.scrubber().repair(key, &response.records).await;
-        if matches!(repaired, Ok(_) | Err(RepairError::Busy)) {
-            self.repairs.borrow_mut().record_progress(key);
+        match repaired {
+            Ok(_) => self.repairs.borrow_mut().record_progress(key),
+            Err(RepairError::Busy) => self.repairs.borrow_mut().record_postponed(key),
+            Err(_) => {}
         }
         match repaired {
             Ok(None) => {
