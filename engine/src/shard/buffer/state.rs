@@ -73,8 +73,14 @@ impl<D: Disk> WriteBuffer<D> {
     }
 
     /// Records the commit of a flushed journal frame of `bytes`.
-    pub(in crate::shard) fn record_commit(&self, sealed: Instant, durable: Instant, bytes: u64) {
-        self.state.borrow_mut().bandwidth.record_commit(sealed, durable, bytes);
+    pub(in crate::shard) fn record_commit(
+        &self,
+        sealed: Instant,
+        written: Instant,
+        durable: Instant,
+        bytes: u64,
+    ) {
+        self.state.borrow_mut().bandwidth.record_commit(sealed, written, durable, bytes);
     }
 
     /// Records a write of `bytes` to a segment.
