@@ -12,13 +12,14 @@ use std::time::Duration;
 use engine::base::Instant;
 use engine::io::{
     BLOCK, Credit, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName,
-    IO_BYTES_MAX, Open,
+    Open,
 };
 
 use crate::descriptor::Descriptor;
 use crate::faults::{Buggify, CrashPoint, IoOutcome, LONG_DELAY_EVERY, SilentFault, StepSide, delay_us};
 use crate::in_flight::InFlightGuard;
 use crate::inode::{Inode, InodeRef, Write, WriteMode};
+use crate::memory::check_transfer;
 pub use crate::memory::{Buf, Chunk};
 use crate::storage::NameError;
 use crate::world::World;
@@ -69,7 +70,7 @@ impl SimDisk {
         SimDisk { inner: Rc::new(Inner { world, life, pool: Credits::new(pool_bytes) }) }
     }
 
-    async fn read_into(&self, credit: Credit, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
+    async fn read_blocks(&self, credit: Credit, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
         let fate = self.begin_read(file, blocks(at, len));
         if fate == IoOutcome::Stalls {
             std::mem::forget(credit);
@@ -240,11 +241,6 @@ impl SimDisk {
     }
 }
 
-fn check_transfer(at: u64, len: usize) {
-    assert!(at.is_multiple_of(BLOCK as u64) && len.is_multiple_of(BLOCK), "transfer of {len} bytes at {at}");
-    assert!(len > 0 && len <= IO_BYTES_MAX, "transfer of {len} bytes");
-}
-
 /// The blocks that a transfer touches.
 fn blocks(at: u64, len: usize) -> std::ops::Range<u64> {
     at / BLOCK as u64..(at + len as u64) / BLOCK as u64
@@ -270,6 +266,10 @@ impl Disk for SimDisk {
 
     async fn lease(&self, len: usize) -> Buf {
         Buf::new(self.inner.pool.lease(Credits::cost(len)).await, self.world().random(|r| r.bits() as u8))
+    }
+
+    fn try_lease(&self, len: usize) -> Option<Buf> {
+        Some(Buf::new(self.inner.pool.try_lease(Credits::cost(len))?, 0xA5))
     }
 
     fn seal(&self, buf: Buf, len: usize) -> Chunk {
@@ -342,7 +342,12 @@ impl Disk for SimDisk {
     async fn read(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
         check_transfer(at, len);
         let credit = self.inner.pool.lease(Credits::cost(len)).await;
-        self.read_into(credit, file, at, len).await
+        self.read_blocks(credit, file, at, len).await
+    }
+
+    async fn read_into(&self, file: &File, at: u64, len: usize, buf: Buf) -> DiskResult<Chunk> {
+        self.storage(|s| s.counters.bytes_read_leased += len as u64);
+        self.read_blocks(buf.credit, file, at, len).await
     }
 
     async fn read_cached(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
@@ -359,7 +364,7 @@ impl Disk for SimDisk {
         let (costs, pool) = (parts.iter().map(|(_, len)| Credits::cost(*len)).collect(), &self.inner.pool);
         let mut chunks = Vec::new();
         for (credit, &(at, len)) in pool.lease_beside(costs, pool.size()).await.into_iter().zip(parts) {
-            chunks.push(self.read_into(credit, file, at, len).await);
+            chunks.push(self.read_blocks(credit, file, at, len).await);
         }
         chunks
     }

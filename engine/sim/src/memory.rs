@@ -4,14 +4,14 @@ use std::fmt;
 use std::ops::{Deref, DerefMut, Range};
 use std::rc::Rc;
 
-use engine::io::{Credit, Slice};
+use engine::io::{BLOCK, Credit, IO_BYTES_MAX, Slice};
 
 use crate::inode::Memory;
 
 /// Memory with one owner.
 pub struct Buf {
     bytes: Vec<u8>,
-    credit: Credit,
+    pub(crate) credit: Credit,
 }
 
 impl Buf {
@@ -34,6 +34,11 @@ impl DerefMut for Buf {
     fn deref_mut(&mut self) -> &mut [u8] {
         &mut self.bytes
     }
+}
+
+pub(crate) fn check_transfer(at: u64, len: usize) {
+    assert!(at.is_multiple_of(BLOCK as u64) && len.is_multiple_of(BLOCK), "transfer of {len} bytes at {at}");
+    assert!(len > 0 && len <= IO_BYTES_MAX, "transfer of {len} bytes");
 }
 
 /// Sealed memory, or a part of what a file holds.

@@ -26,6 +26,8 @@ pub struct Counters {
     pub segment_bytes_read: u64,
     /// Of these, bytes that came by way of the system's memory.
     pub bytes_read_cached: u64,
+    /// Bytes requested into buffers that the reader had leased in advance.
+    pub bytes_read_leased: u64,
     /// Writes.
     pub writes: u64,
     /// Their bytes.

@@ -111,15 +111,29 @@ impl Credits {
         let place = self.join(0);
         loop {
             let freed = self.freed.wait();
-            let room = self.readers.get() + bytes <= self.size / READERS_SHARE
-                && bytes + self.size / WRITER_SHARE <= self.free.get();
-            if place.is_first() && room {
-                self.free.set(self.free.get() - bytes);
-                self.readers.set(self.readers.get() + bytes);
-                return self.credit(bytes, Account::Reader);
+            if place.is_first()
+                && let Some(credit) = self.grant_to_reader(bytes)
+            {
+                return credit;
             }
             freed.await;
         }
+    }
+
+    /// Like [`Credits::lease`], but returns `None` instead of waiting.
+    #[must_use]
+    pub fn try_lease(self: &Rc<Self>, bytes: usize) -> Option<Credit> {
+        if self.queues[0].borrow().is_empty() { self.grant_to_reader(bytes) } else { None }
+    }
+
+    fn grant_to_reader(self: &Rc<Self>, bytes: usize) -> Option<Credit> {
+        let fits = self.readers.get() + bytes <= self.size / READERS_SHARE
+            && bytes + self.size / WRITER_SHARE <= self.free.get();
+        fits.then(|| {
+            self.free.set(self.free.get() - bytes);
+            self.readers.set(self.readers.get() + bytes);
+            self.credit(bytes, Account::Reader)
+        })
     }
 
     /// Readers' credit beside the pool, one for each of these costs: as soon as all of it and what others hold so stay
@@ -199,5 +213,22 @@ impl Drop for WaiterSlot<'_> {
     fn drop(&mut self) {
         self.queue.borrow_mut().retain(|ticket| *ticket != self.ticket);
         self.credits.freed.notify();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn try_lease_respects_the_readers_share_and_waiting_reads() {
+        let credits = Credits::new(READERS_SHARE * IO_BYTES_MAX);
+        let held = credits.try_lease(IO_BYTES_MAX).unwrap();
+        assert!(credits.try_lease(BLOCK).is_none());
+        let waiting = credits.join(0);
+        drop(held);
+        assert!(credits.try_lease(BLOCK).is_none());
+        drop(waiting);
+        assert!(credits.try_lease(BLOCK).is_some());
     }
 }

@@ -240,6 +240,11 @@ pub trait Disk: Clone + 'static {
         self.take_beside(len)
     }
 
+    /// Like [`Disk::lease`], but returns `None` instead of waiting.
+    fn try_lease(&self, _len: usize) -> Option<Self::Buf> {
+        None
+    }
+
     /// Freezes the first `len` bytes of a buffer. `len` must be a multiple of [`BLOCK`] if the
     /// chunk is to be written.
     fn seal(&self, buf: Self::Buf, len: usize) -> Self::Chunk;
@@ -294,6 +299,18 @@ pub trait Disk: Clone + 'static {
     /// Reads `len` bytes at a block position; shorter at the end of the file. A read that finds no memory beside
     /// what is the writer's ([`WRITER_SHARE`]) waits for some.
     async fn read(&self, file: &Self::File, at: u64, len: usize) -> DiskResult<Self::Chunk>;
+    /// Like [`Disk::read`], but uses a leased buffer of at least `len` bytes. A disk that implements
+    /// [`Disk::try_lease`] must override this so that it never waits for memory.
+    async fn read_into(
+        &self,
+        file: &Self::File,
+        at: u64,
+        len: usize,
+        buf: Self::Buf,
+    ) -> DiskResult<Self::Chunk> {
+        drop(buf);
+        self.read(file, at, len).await
+    }
     /// As `read`, by way of the system's memory, where the bytes stay as long as that has room. It says nothing of what the disk
     /// holds now, and may wait for a CPU that nobody else wants.
     async fn read_cached(&self, file: &Self::File, at: u64, len: usize) -> DiskResult<Self::Chunk> {

@@ -265,10 +265,6 @@ impl RingDisk {
         let bytes = bytes.to_vec();
         self.run_blocking(DiskOp::Write, name, move || write(fd, at, &bytes)).await
     }
-
-    async fn read_into(&self, file: &File, at: u64, len: usize, buf: Buf) -> DiskResult<Chunk> {
-        self.run(DiskOp::Read, file, pin!(file.read_at(at, len, buf))).await
-    }
 }
 
 /// Operations that this executor has begun and not ended.
@@ -319,6 +315,11 @@ impl Disk for RingDisk {
     async fn lease(&self, len: usize) -> Buf {
         let credit = self.inner.pool.credits.lease(Credits::cost(len)).await;
         memory(&self.inner.pool, credit).await
+    }
+
+    fn try_lease(&self, len: usize) -> Option<Buf> {
+        let credit = self.inner.pool.credits.try_lease(Credits::cost(len))?;
+        Some(Buf { memory: self.inner.pool.take(&credit)?, _credit: credit })
     }
 
     fn seal(&self, buf: Buf, len: usize) -> Chunk {
@@ -421,6 +422,11 @@ impl Disk for RingDisk {
         let credit = self.inner.pool.credits.lease(Credits::cost(len)).await;
         let buf = memory(&self.inner.pool, credit).await;
         self.read_into(file, at, len, buf).await
+    }
+
+    async fn read_into(&self, file: &File, at: u64, len: usize, buf: Buf) -> DiskResult<Chunk> {
+        assert!(len <= buf.len(), "read of {len} bytes exceeds its buffer");
+        self.run(DiskOp::Read, file, pin!(file.read_at(at, len, buf))).await
     }
 
     async fn read_cached(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {

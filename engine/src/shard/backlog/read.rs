@@ -1,12 +1,13 @@
 //! Reads segment blocks, taking deferred ones from journal files.
 //!
-//! Blocks are assembled on the heap, so a read never holds pool memory while it waits for more. Bytes that no longer
-//! exist read as zeros, which batch verification reports like any other corruption.
+//! A read must never hold pool memory while it waits for more. It therefore assembles blocks in the pool only if all
+//! its buffers are available at once, and otherwise on the heap, which costs a second copy. Bytes that no longer exist
+//! read as zeros, which batch verification reports like any other corruption.
 
 use std::cell::RefCell;
 use std::ops::Range;
 
-use futures_util::future::join_all;
+use futures_util::future::{TryFutureExt, join_all};
 
 use super::map::MappedBatch;
 use super::state::Backlog;
@@ -64,6 +65,9 @@ impl<D: Disk> Backlog<D> {
             return self.env.disk.read(file, at, len).await;
         }
         // Boxed, so that the futures of ordinary reads stay small.
+        if let Some(chunk) = Box::pin(self.assemble_in_pool((key, segment), at, len)).await? {
+            return Ok(chunk);
+        }
         let bytes = Box::pin(self.assemble((key, segment), file, at, len)).await?;
         let mut buffer = self.env.disk.lease(len).await;
         buffer[..len].copy_from_slice(&bytes);
@@ -90,6 +94,58 @@ impl<D: Disk> Backlog<D> {
             });
         }
         chunks
+    }
+
+    /// Reads blocks of one deferred range with a single copy. Returns `None` if the general path must read them.
+    async fn assemble_in_pool(
+        &self,
+        segment: (PartitionKey, Offset),
+        at: u64,
+        len: usize,
+    ) -> DiskResult<Option<D::Chunk>> {
+        let releases = self.state.borrow().releases;
+        let assembled = self.try_assemble_in_pool(segment, at, len).await;
+        if self.state.borrow().releases == releases { assembled } else { Ok(None) }
+    }
+
+    async fn try_assemble_in_pool(
+        &self,
+        (key, segment): (PartitionKey, Offset),
+        at: u64,
+        len: usize,
+    ) -> DiskResult<Option<D::Chunk>> {
+        let (disk, positions) = (&self.env.disk, at..at + len as u64);
+        let Some(range) = self.range_containing(key, segment, &positions) else { return Ok(None) };
+        let located = self.locate(key, &range, &positions).await?;
+        let [(incarnation, batches)] = &located.files[..] else { return Ok(None) };
+        let Some(file) = self.open_retained(*incarnation).await? else { return Ok(None) };
+        let reads = plan_reads(batches, &positions);
+        let Some(out) = disk.try_lease(len).map(RefCell::new) else { return Ok(None) };
+        let buffers: Option<Vec<_>> = reads.iter().map(|read| disk.try_lease(read.bytes())).collect();
+        let Some(buffers) = buffers else { return Ok(None) };
+        let copies = reads.iter().zip(buffers).map(|(read, buffer)| {
+            disk.read_into(&file, read.blocks.start, read.bytes(), buffer)
+                .map_ok(|chunk| read.copy(&chunk, &mut out.borrow_mut()))
+                .inspect_err(|_| self.prevent_reuse(*incarnation))
+        });
+        let copied = join_all(copies).await.into_iter().sum::<DiskResult<usize>>()?;
+        // The buffer is recycled, so a gap would expose its previous contents.
+        if copied != len {
+            return Ok(None);
+        }
+        self.env.stats().backlog_bytes_read += len as u64;
+        Ok(Some(disk.seal(out.into_inner(), len)))
+    }
+
+    fn range_containing(
+        &self,
+        key: PartitionKey,
+        segment: Offset,
+        positions: &Range<u64>,
+    ) -> Option<DeferredRange> {
+        let table = self.table.borrow();
+        let range = *table.by_key(key)?.deferred.overlapping(segment, positions.clone()).first()?;
+        (range.start <= positions.start && positions.end <= range.end).then_some(range)
     }
 
     async fn assemble(
@@ -175,12 +231,12 @@ impl<D: Disk> Backlog<D> {
         out: &RefCell<&mut [u8]>,
         unreadable: Unreadable,
     ) -> DiskResult<usize> {
-        let (at, len) = (read.blocks.start, (read.blocks.end - read.blocks.start) as usize);
+        let (at, len) = (read.blocks.start, read.bytes());
         let error = match self.env.disk.read(file, at, len).await {
             Ok(chunk) => return Ok(read.copy(&chunk, &mut out.borrow_mut())),
             Err(error) => error,
         };
-        self.state.borrow_mut().files.entry(incarnation).and_modify(|file| file.reusable = false);
+        self.prevent_reuse(incarnation);
         if unreadable == Unreadable::Fail || error.fault != DiskFault::Io {
             return Err(error);
         }
@@ -190,9 +246,18 @@ impl<D: Disk> Backlog<D> {
         }
         Ok(read.copy(&bytes, &mut out.borrow_mut()))
     }
+
+    /// Keeps the journal from recycling a file that failed a read.
+    fn prevent_reuse(&self, incarnation: u64) {
+        self.state.borrow_mut().files.entry(incarnation).and_modify(|file| file.reusable = false);
+    }
 }
 
 impl JournalRead {
+    fn bytes(&self) -> usize {
+        (self.blocks.end - self.blocks.start) as usize
+    }
+
     /// Copies the pieces that `blocks` contains, and returns their size.
     fn copy(&self, blocks: &[u8], out: &mut [u8]) -> usize {
         let index = |position: u64| ((position - self.blocks.start) as usize).min(blocks.len());

@@ -112,6 +112,20 @@ fn backlog_survives_a_crash_without_being_read_and_is_backfilled_when_idle() {
 }
 
 #[test]
+fn blocks_of_one_journal_file_are_assembled_in_the_pool() {
+    crashed_with_backlog(1, 25).run(async |w| {
+        let shard = open(&w).await;
+        for number in 0..25 {
+            let read = shard.read(key(0), Offset(number as i64), 1, true).await.unwrap();
+            let found: Vec<u8> = read.slices.iter().flat_map(|slice| slice.iter().copied()).collect();
+            assert!(found[HEADER_BYTES..] == numbered(0, number)[HEADER_BYTES..], "offset {number}");
+        }
+        assert!(w.counters().bytes_read_leased > 0);
+        assert_eq!(shard.stats().corruptions_found, 0);
+    });
+}
+
+#[test]
 fn clean_stop_completes_the_segments_unless_the_backlog_is_unlimited() {
     let world = crashed_with_backlog(2, 60);
     world.run(async |w| {
