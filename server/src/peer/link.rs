@@ -177,12 +177,11 @@ impl Link for PeerLink {
         poll_fn(|cx| {
             let (arriving, ahead) = &mut *self.arriving.borrow_mut();
             loop {
-                let rest = match arriving.rest(bytes_max) {
-                    Ok(Some(rest)) => rest,
-                    Ok(None) => return Poll::Ready(Ok(std::mem::take(arriving).frame)),
-                    Err(error) => return Poll::Ready(Err(error)),
-                };
-                match ready!(ahead.poll_receive(&self.socket, cx, rest)) {
+                let missing = arriving.reserve(bytes_max)?;
+                if missing == 0 {
+                    return Poll::Ready(Ok(std::mem::take(arriving).frame));
+                }
+                match ready!(arriving.poll_fill(&self.socket, cx, ahead, missing)) {
                     Ok(0) => return Poll::Ready(Err(LinkError::Ended)),
                     Ok(n) => arriving.came(n),
                     Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -209,30 +208,62 @@ impl ReadAhead {
             self.buffer.resize(AHEAD_BYTES, 0);
             self.left = 0..ready!(socket.poll_receive(cx, &mut self.buffer))?;
         }
-        let bytes = into.len().min(self.left.len());
-        into[..bytes].copy_from_slice(&self.buffer[self.left.start..][..bytes]);
-        self.left.start += bytes;
-        Poll::Ready(Ok(bytes))
+        let taken = self.take(into.len());
+        into[..taken.len()].copy_from_slice(taken);
+        Poll::Ready(Ok(taken.len()))
+    }
+
+    /// Consumes up to `bytes_max` buffered bytes.
+    fn take(&mut self, bytes_max: usize) -> &[u8] {
+        let start = self.left.start;
+        self.left.start += bytes_max.min(self.left.len());
+        &self.buffer[start..self.left.start]
     }
 }
 
 impl PartialFrame {
-    /// Where the next bytes go; `None` once the frame is whole.
-    fn rest(&mut self, bytes_max: usize) -> Result<Option<&mut [u8]>, LinkError> {
+    /// Reserves memory for the next bytes and returns their number, which is 0 once the frame is complete.
+    fn reserve(&mut self, bytes_max: usize) -> Result<usize, LinkError> {
         if self.length_bytes < LENGTH_BYTES {
-            return Ok(Some(&mut self.length[self.length_bytes..]));
+            return Ok(LENGTH_BYTES - self.length_bytes);
         }
         let length = u32::from_be_bytes(self.length);
         if length as usize > bytes_max {
             return Err(LinkError::TooLong(length));
         }
-        if self.bytes == length as usize {
-            return Ok(None);
+        let length = length as usize;
+        if self.bytes == self.frame.capacity() {
+            self.frame.reserve_exact(length.min(UNSEEN_BYTES_MAX.max(2 * self.bytes)) - self.bytes);
+        }
+        Ok(length.min(self.frame.capacity()) - self.bytes)
+    }
+
+    /// Receives up to `missing` reserved bytes. The memory is zeroed first only if the socket cannot append to it.
+    fn poll_fill(
+        &mut self,
+        socket: &AnySocket,
+        cx: &mut Context<'_>,
+        ahead: &mut ReadAhead,
+        missing: usize,
+    ) -> Poll<io::Result<usize>> {
+        if self.length_bytes < LENGTH_BYTES {
+            return ahead.poll_receive(socket, cx, &mut self.length[self.length_bytes..]);
         }
         if self.bytes == self.frame.len() {
-            self.frame.resize((length as usize).min(UNSEEN_BYTES_MAX.max(2 * self.bytes)), 0);
+            let buffered = ahead.take(missing);
+            if !buffered.is_empty() {
+                self.frame.extend_from_slice(buffered);
+                return Poll::Ready(Ok(buffered.len()));
+            }
+            if missing >= AHEAD_BYTES
+                && let Some(socket) = socket.plaintext()
+                && let Some(polled) = socket.poll_append(cx, &mut self.frame, missing)
+            {
+                return polled;
+            }
+            self.frame.resize(self.bytes + missing, 0);
         }
-        Ok(Some(&mut self.frame[self.bytes..]))
+        ahead.poll_receive(socket, cx, &mut self.frame[self.bytes..])
     }
 
     fn came(&mut self, bytes: usize) {

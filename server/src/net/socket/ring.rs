@@ -137,6 +137,30 @@ impl RingSocket {
         })
     }
 
+    /// Appends up to `bytes_max` received bytes to `into`, which must have that much spare capacity. Unlike
+    /// [`Socket::poll_receive`], this does not need a zeroed buffer. Returns `None` on glommio's rings, which do.
+    pub fn poll_append(
+        &self,
+        cx: &mut Context<'_>,
+        into: &mut Vec<u8>,
+        bytes_max: usize,
+    ) -> Option<Poll<io::Result<usize>>> {
+        let Stream::Own { receives, drained, fd, .. } = &self.stream else { return None };
+        if drained.get() && receives.poll(fd.as_fd(), cx).is_pending() {
+            return Some(Poll::Pending);
+        }
+        drained.set(false);
+        Some(poll_call(fd, receives, cx, || {
+            let spare = &mut into.spare_capacity_mut()[..bytes_max];
+            let ((received, _), _) = rustix::net::recv(fd, spare, RecvFlags::DONTWAIT)?;
+            let bytes = received.len();
+            // SAFETY: `recv` has initialized the first `bytes` bytes of the spare capacity.
+            unsafe { into.set_len(into.len() + bytes) };
+            drained.set(bytes < bytes_max);
+            Ok(bytes)
+        }))
+    }
+
     fn count_copied(&self, bytes: usize) -> usize {
         IoCounter::SocketBytesCopied.add(bytes);
         self.sent.update(|sent| sent + bytes as u64);
