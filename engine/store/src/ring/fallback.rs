@@ -51,9 +51,10 @@ impl FallbackScheduler {
 
     /// One turn. glommio calls again when a task was woken, or the core's next time has come.
     pub(super) fn take(&mut self, ring: &Ring, cx: &mut Context<'_>) {
-        ring.timers.wake();
+        let now = Instant::now();
+        ring.timers.wake(now);
         tasks::go_on();
-        let now = tasks::run(TURN);
+        let now = tasks::run(now, TURN);
         let next = if tasks::are_ready() { Some(now + NEXT_LOOK) } else { ring.timers.next() };
         if let Some(at) = next.filter(|_| next != self.set_for) {
             self.timer.reset(at.saturating_duration_since(now));

@@ -164,51 +164,54 @@ impl Ring {
     fn serve(&self, guest: RawFd) {
         self.uring().watch_guest(guest);
         let entered = Instant::now();
+        let mut now = entered;
         let mut idle_since = entered;
         let mut worked_at = entered;
         let mut nap = Duration::ZERO;
         let mut turn = TURN;
         loop {
             let has_work = tasks::are_ready();
-            let now = tasks::run(std::mem::replace(&mut turn, TURN));
+            now = tasks::run(now, std::mem::replace(&mut turn, TURN));
             if has_work {
                 worked_at = now;
             }
             let guests_turn = glommio_bridge::is_at_work().then(|| entered + GUEST_WAITS_MAX);
             if glommio_bridge::is_called() || guests_turn.is_some_and(|at| at <= now) {
                 // What the tasks have asked for is on its way meanwhile.
-                return self.look(None);
+                self.look(None);
+                return;
             }
             if tasks::are_ready() {
                 idle_since = now;
-                self.look(None);
+                now = self.look(None);
             } else if now - worked_at < self.busy_poll {
-                self.poll_while_idle();
+                now = self.poll_while_idle();
                 turn = first_turn();
             } else if now - idle_since < nap {
-                self.look(None);
+                now = self.look(None);
             } else {
                 let wake = self.timers.next().into_iter().chain(guests_turn).min();
-                self.look(Some(wake.map_or(Duration::MAX, |at| at.saturating_duration_since(now))));
-                let woken = Instant::now();
-                nap = if woken - idle_since < NAP { NAP } else { Duration::ZERO };
-                idle_since = woken;
+                now = self.look(Some(wake.map_or(Duration::MAX, |at| at.saturating_duration_since(now))));
+                nap = if now - idle_since < NAP { NAP } else { Duration::ZERO };
+                idle_since = now;
                 turn = first_turn();
             }
         }
     }
 
-    fn poll_while_idle(&self) {
-        self.look(None);
+    fn poll_while_idle(&self) -> Instant {
+        let now = self.look(None);
         if in_flight() > 0 && !tasks::are_ready() {
             // The kernel threads that write and flush for this core may need its CPU.
             std::thread::yield_now();
+            return Instant::now();
         }
+        now
     }
 
-    /// Gives the kernel what was asked for, and wakes who waits for what it has done. Waits for the first of that, if there
-    /// is nothing yet, for so long at most.
-    fn look(&self, wait: Option<Duration>) {
+    /// Submits queued operations and wakes the tasks of completed operations and expired timers. If nothing has
+    /// completed, waits up to `wait`. Returns the current time.
+    fn look(&self, wait: Option<Duration>) -> Instant {
         let mut done = self.done.take();
         self.uring().enter(wait, &mut done);
         for RingCompletion { who, result, .. } in done.drain(..) {
@@ -224,8 +227,10 @@ impl Ring {
             }
         }
         self.done.replace(done);
-        self.timers.wake();
+        let now = Instant::now();
+        self.timers.wake(now);
         tasks::go_on();
+        now
     }
 
     /// Ends the core's tasks, and waits for what the kernel still does for them, for so long at most.

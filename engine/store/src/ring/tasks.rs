@@ -89,9 +89,8 @@ pub fn spawn<T: 'static>(job: impl Future<Output = T> + 'static) -> Task<T> {
     task
 }
 
-/// Runs tasks until none is ready, or the turn is over. Returns the current time, which saves the caller a clock read.
-pub(super) fn run(turn: Duration) -> Instant {
-    let mut now = Instant::now();
+/// Runs tasks until none is ready, or the turn is over. Takes and returns the current time to save clock reads.
+pub(super) fn run(mut now: Instant, turn: Duration) -> Instant {
     THIS_TURN.set(Some((now, now + turn)));
     STEPPED.set(false);
     while let Some(task) = READY.with_borrow_mut(VecDeque::pop_front) {

@@ -43,19 +43,15 @@ impl Timers {
         self.waiting.borrow().get(place).is_some_and(|(of, _)| *of == number)
     }
 
-    /// Wakes everybody whose time has come.
-    pub(super) fn wake(&self) {
-        let Some(first) = self.next() else { return };
-        let now = Instant::now();
-        let mut due = first <= now;
-        while due {
+    /// Wakes the tasks whose timers have expired at `now`.
+    pub(super) fn wake(&self, now: Instant) {
+        while self.next().is_some_and(|at| at <= now) {
             let entry = self.times.borrow_mut().pop();
             if let Some(Reverse((_, number, place))) = entry {
                 let waker = self.leave(number, place);
                 // It may run foreign code, so it is called without a borrow.
                 waker.into_iter().for_each(Waker::wake);
             }
-            due = self.next().is_some_and(|at| at <= now);
         }
     }
 
@@ -103,15 +99,14 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        if self.at <= Instant::now() {
-            return Poll::Ready(());
-        }
         match self.place {
-            Some(place) => {
-                if let Some((_, waker)) = self.ring.timers.waiting.borrow_mut().get_mut(place) {
-                    waker.clone_from(cx.waker());
-                }
-            }
+            // The queue removes a timer when it expires. A connection's watchdog is polled for every message, and
+            // therefore need not read the clock.
+            Some(place) => match self.ring.timers.waiting.borrow_mut().get_mut(place) {
+                Some((number, waker)) if *number == self.number => waker.clone_from(cx.waker()),
+                _ => return Poll::Ready(()),
+            },
+            None if self.at <= Instant::now() => return Poll::Ready(()),
             None => self.place = Some(self.ring.timers.join(self.at, self.number, cx.waker().clone())),
         }
         Poll::Pending
