@@ -10,9 +10,6 @@ use crate::io::Slice;
 use crate::journal::{BlockSplit, JournalLocation};
 use crate::record::{BatchHeader, HEADER_BYTES};
 
-/// The number of newest batches that a lookup checks before it searches.
-const SCANNED_BATCHES: usize = 4;
-
 /// One durable batch in memory.
 pub(crate) struct TailBatch<C> {
     pub(crate) base_offset: Offset,
@@ -56,7 +53,18 @@ pub(crate) struct UnwrittenParts<C> {
 }
 
 impl<C: Clone + Deref<Target = [u8]>> TailBatch<C> {
+    /// Inlined, so that the cache misses of consecutive batches can overlap.
+    #[inline]
     pub(crate) fn header(&self) -> BatchHeader {
+        match self.slices.first().and_then(|slice| BatchHeader::peek(slice)) {
+            Some(header) => *header,
+            None => self.split_header(),
+        }
+    }
+
+    /// Assembles a header that spans buffers.
+    #[cold]
+    fn split_header(&self) -> BatchHeader {
         let mut bytes = [0; HEADER_BYTES];
         let mut at = 0;
         for slice in &slice_range(&self.slices, 0, HEADER_BYTES) {
@@ -180,17 +188,27 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
 
     /// Iterates over the batches, starting with the one that contains `offset`. Empty if `offset` precedes the tail.
     pub(crate) fn iter_from(&self, offset: Offset) -> impl ExactSizeIterator<Item = &TailBatch<C>> {
-        let in_memory = self.first_offset().is_some_and(|first| first <= offset);
-        let start = if in_memory {
-            // Most readers are close to the end, where a short scan avoids the cache misses of a binary search.
-            match self.batches.iter().rev().take(SCANNED_BATCHES).position(|b| b.last_offset < offset) {
-                Some(after) => self.batches.len() - after,
-                None => self.batches.partition_point(|b| b.last_offset < offset),
-            }
-        } else {
-            self.batches.len()
+        let start = match self.count_below(offset) {
+            0 if self.first_offset().is_some_and(|first| offset < first) => self.batches.len(),
+            start => start,
         };
         self.batches.range(start..)
+    }
+
+    /// Returns the number of batches that end below `offset`.
+    ///
+    /// Most readers are close to the end, so an exponential search from there avoids cache misses on older batches.
+    fn count_below(&self, offset: Offset) -> usize {
+        let (mut low, mut high, mut step) = (0_usize, self.batches.len(), 1);
+        while low < high {
+            let probe = high.saturating_sub(step).max(low.midpoint(high));
+            if self.batches[probe].last_offset < offset {
+                low = probe + 1;
+            } else {
+                (high, step) = (probe, self.batches.len() - probe);
+            }
+        }
+        low
     }
 
     /// Returns the total size of the batches that [`Tail::iter_from`] yields.
@@ -279,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_from_matches_the_iterated_batches() {
+    fn lookups_match_a_linear_scan() {
         let mut tail: Tail<Vec<u8>> = Tail::new();
         let mut offset = Offset(100);
         for (segment, sizes) in
@@ -305,7 +323,9 @@ mod tests {
             }
         }
         for from in (95..=offset.0).map(Offset) {
-            let expected: u64 = tail.iter_from(from).map(|batch| u64::from(batch.bytes)).sum();
+            let scanned = || tail.iter().filter(|batch| (Offset(100)..=batch.last_offset).contains(&from));
+            assert_eq!(tail.iter_from(from).len(), scanned().count(), "from {from:?}");
+            let expected: u64 = scanned().map(|batch| u64::from(batch.bytes)).sum();
             assert_eq!(tail.bytes_from(from), expected, "from {from:?}");
         }
         assert_eq!(tail.bytes_from(Offset(100)), 676);
