@@ -118,13 +118,15 @@ where
 /// cache. The unwritten batches after them cannot be evicted, because reads have no other source for them.
 pub(crate) struct Tail<C> {
     batches: VecDeque<TailBatch<C>>,
+    /// The first batch's base offset. Every read checks it, and the batch itself has usually left the CPU cache.
+    first_offset: Option<Offset>,
     written: usize,
     unwritten_bytes: usize,
 }
 
 impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
     pub(crate) fn new() -> Self {
-        Tail { batches: VecDeque::new(), written: 0, unwritten_bytes: 0 }
+        Tail { batches: VecDeque::new(), first_offset: None, written: 0, unwritten_bytes: 0 }
     }
 
     pub(crate) fn push(&mut self, batch: TailBatch<C>) {
@@ -132,6 +134,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
             assert!(last.last_offset < batch.base_offset, "batch offsets must increase");
         }
         self.unwritten_bytes += batch.bytes as usize;
+        self.first_offset.get_or_insert(batch.base_offset);
         self.batches.push_back(batch);
     }
 
@@ -167,8 +170,7 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
             if self.written == 0 {
                 return false;
             }
-            self.batches.pop_front();
-            self.written -= 1;
+            self.evict_first();
         }
         true
     }
@@ -176,14 +178,19 @@ impl<C: Clone + Deref<Target = [u8]>> Tail<C> {
     /// Drops cached batches below `end`. They are stale once compaction has rewritten their segment.
     pub(crate) fn evict_below(&mut self, end: Offset) {
         while self.written > 0 && self.batches.front().is_some_and(|batch| batch.last_offset < end) {
-            self.batches.pop_front();
-            self.written -= 1;
+            self.evict_first();
         }
+    }
+
+    fn evict_first(&mut self) {
+        self.batches.pop_front();
+        self.written -= 1;
+        self.first_offset = self.batches.front().map(|batch| batch.base_offset);
     }
 
     /// First offset in memory.
     pub(crate) fn first_offset(&self) -> Option<Offset> {
-        self.batches.front().map(|b| b.base_offset)
+        self.first_offset
     }
 
     /// Iterates over the batches, starting with the one that contains `offset`. Empty if `offset` precedes the tail.
@@ -329,5 +336,10 @@ mod tests {
             assert_eq!(tail.bytes_from(from), expected, "from {from:?}");
         }
         assert_eq!(tail.bytes_from(Offset(100)), 676);
+        tail.mark_written(6);
+        tail.evict_below(Offset(106));
+        assert_eq!((tail.first_offset(), tail.bytes_from(Offset(105))), (Some(Offset(106)), 0));
+        assert!(tail.evict(1));
+        assert_eq!(tail.first_offset(), None);
     }
 }

@@ -26,31 +26,38 @@ const _: () = assert!(size_of::<DisplacedBatch>() < HEADER_BYTES);
 
 /// Ascending by [`DisplacedBatch::by`]. Those of a producer go on without a gap in its entry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct DisplacedBatches(VecDeque<DisplacedBatch>);
+pub(super) struct DisplacedBatches {
+    batches: VecDeque<DisplacedBatch>,
+    /// The first batch's `by`. Every commit checks it, and the batch itself has usually left the CPU cache.
+    oldest: Option<Offset>,
+}
 
 impl DisplacedBatches {
     pub(super) fn push(&mut self, pushed: DisplacedBatch) {
-        self.0.push_back(pushed);
+        self.oldest.get_or_insert(pushed.by);
+        self.batches.push_back(pushed);
     }
 
-    /// The log is shown below `high_watermark`, and in its segments below `written`.
+    /// Drops the batches that are no longer needed. `written` is the end offset of the data in segments.
     pub(super) fn settle(&mut self, high_watermark: Offset, written: Offset) {
-        while let Some(oldest) = self.0.front()
-            && oldest.by < written
-            && (oldest.by < high_watermark || self.0.len() > WRITTEN_MAX)
+        while let Some(oldest) = self.oldest
+            && oldest < written
+            && (oldest < high_watermark || self.batches.len() > WRITTEN_MAX)
         {
-            self.0.pop_front();
+            self.batches.pop_front();
+            self.oldest = self.batches.front().map(|next| next.by);
         }
     }
 
     /// Those that batches at or above `offset` pushed out, oldest first.
     pub(super) fn from(&self, offset: Offset) -> impl Iterator<Item = &DisplacedBatch> {
-        self.0.range(self.0.partition_point(|pushed| pushed.by < offset)..)
+        self.batches.range(self.batches.partition_point(|pushed| pushed.by < offset)..)
     }
 
     /// Keeps those of some producers, and no more memory than they need.
     pub(super) fn retain(&mut self, is_known: impl Fn(i64) -> bool) {
-        self.0.retain(|pushed| is_known(pushed.producer));
-        self.0.shrink_to_fit();
+        self.batches.retain(|pushed| is_known(pushed.producer));
+        self.batches.shrink_to_fit();
+        self.oldest = self.batches.front().map(|next| next.by);
     }
 }
