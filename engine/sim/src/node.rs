@@ -18,6 +18,7 @@ use engine::node::{
     FrameOutcome, LastWrite, MigratingConnection, Outbox, OutboxSocket, PeerSetup, ReadMemoryPressure,
     RecordBytes, RequestHandler, Service, Setup, boot_broker, open_core, start_cores,
 };
+use engine::shard::SpaceTurns;
 use uuid::Uuid;
 use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer};
 
@@ -89,6 +90,7 @@ pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
         directory_status: Arc::new(DirectoryStatus::default()),
         last_write: LastWrite::default(),
         tight_cores: ReadMemoryPressure::default(),
+        space_turns: SpaceTurns::default(),
     }
 }
 

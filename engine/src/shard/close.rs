@@ -74,7 +74,7 @@ impl<D: Disk> Shard<D> {
                 self.release_backlog_files().await?;
                 self.refresh_disk_space(inner.clock.now()).await?;
             }
-            match inner.backfiller.backfill_oldest(URGENT_CONCURRENCY).await {
+            match inner.backfiller.backfill_oldest(URGENT_CONCURRENCY, &inner.checkpointer).await {
                 Ok(true) => {}
                 // A truncation or a move that began before the shutdown ends soon.
                 Ok(false)
@@ -83,13 +83,15 @@ impl<D: Disk> Shard<D> {
                     inner.env.signals.ticked.wait().await
                 }
                 Ok(false) if self.stats().backlog_bytes > 0 => {
+                    result?;
+                    tracing::error!(
+                        core = inner.env.core.0,
+                        bytes = self.stats().backlog_bytes,
+                        "not enough free disk space to copy the journal backlog to segments; the records are safe in \
+                         the journal: free disk space, then start the broker or run `ringlog log seal`"
+                    );
                     let file = FileName::core_dir(inner.env.core);
-                    return result.and(Err(DiskError {
-                        op: DiskOp::Write,
-                        file,
-                        fault: DiskFault::NoSpace,
-                        errno: 0,
-                    }));
+                    return Err(DiskError { op: DiskOp::Write, file, fault: DiskFault::NoSpace, errno: 0 });
                 }
                 Ok(false) => break,
                 Err(error) => result = Err(error),

@@ -167,6 +167,7 @@ pub use scrubber::state::{ScrubLimits, Scrubber};
 pub use settings::{ADOPTED_BYTES_MIN, ShardSettings};
 pub use space::admission::{AppendPurpose, CRITICAL_FREE_BYTES, NO_SPACE_BACKOFF, SpaceLevel, SpaceLimits};
 pub use space::state::SpaceMonitor;
+pub use space::turns::SpaceTurns;
 pub use table::producers::PRODUCERS_PER_CORE_MAX;
 pub use table::state::PartitionTable;
 pub use truncation::state::Truncator;

@@ -1,6 +1,7 @@
 //! The inputs for building a shard: its settings and its checkpointed state.
 
 use super::space::admission::SpaceLimits;
+use super::space::turns::SpaceTurns;
 use crate::base::CoreId;
 use crate::io::IO_BYTES_MAX;
 use crate::partition::assignment::HostedPartition;
@@ -42,6 +43,8 @@ pub struct ShardSettings {
     pub scrub_interval_ms: u64,
     /// The initial free-space limits. See `SpaceMonitor::set_space_limits`.
     pub space: SpaceLimits,
+    /// Shared by all shards of the data directory.
+    pub space_turns: SpaceTurns,
     /// Whether the wall clock is synchronized externally, for example by NTP, and can be trusted after downtime.
     pub clock_synchronised: bool,
 }
@@ -77,6 +80,7 @@ impl Default for ShardSettings {
             scrub_bytes_per_second: 0,
             scrub_interval_ms: 0,
             space: SpaceLimits::default(),
+            space_turns: SpaceTurns::default(),
             clock_synchronised: true,
         }
     }

@@ -40,7 +40,10 @@ impl<D: Disk> Shard<D> {
         let checkpoints =
             join(self.inner.checkpointer.run_checkpoints(), self.inner.journal.run_journal_preallocator());
         let maintenance = join(self.inner.scrubber.run_scrub(), self.inner.recycler.run_deletions());
-        let backfill = join(self.inner.backfiller.run_accounting(), self.inner.backfiller.run_backfill());
+        let backfill = join(
+            self.inner.backfiller.run_accounting(),
+            self.inner.backfiller.run_backfill(&self.inner.checkpointer),
+        );
         join5(workers, backfill, checkpoints, self.inner.segment_reader.run_read_ahead(), maintenance).await;
     }
 

@@ -61,6 +61,7 @@ use descriptors::DescriptorBudget;
 use directory::DataDirMonitor;
 use engine::node::{CoreSizes, PeerSetup, Setup};
 use engine::peer::Secret;
+use engine::shard::SpaceTurns;
 use mailboxes::Mailboxes;
 use ports::{BoundPorts, CoreSockets};
 use serve::{BootHandoff, BrokerContext, CoreParts};
@@ -231,6 +232,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
         directory_status: standing.clone(),
         last_write: LastWrite::default(),
         tight_cores: ReadMemoryPressure::default(),
+        space_turns: SpaceTurns::default(),
     };
     let shared = Arc::new(BrokerContext {
         peers: peers.and_then(|bound| peer_setup(&config.broker, bound, &advertised[0].host)),

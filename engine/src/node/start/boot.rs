@@ -71,6 +71,7 @@ pub(super) async fn boot<D: Disk>(
         _ => QuorumMember::open(disk.clone(), own, &membership.voters).await?,
     };
     let deleted = member.take_deleted();
+    let mut moves = Vec::new();
     if let (QuorumMember::Voter(voter), [_]) = (&mut member, &membership.voters[..]) {
         let has_others = voter.image().sessions().any(|(node, _)| node != own.node);
         let is_fenced = voter.image().session(own.node).is_some_and(|session| session.is_fenced);
@@ -82,10 +83,10 @@ pub(super) async fn boot<D: Disk>(
             return Err(OpenError::Missing.into());
         }
         if !has_others {
-            append_start_records(setup, voter).await?;
+            moves = append_start_records(setup, voter).await?;
         }
     }
-    let image = member.durable_image().clone();
+    let mut image = member.durable_image().clone();
     let stored_progress = if membership.is_standalone() { None } else { ProgressFile::read(disk).await };
     let stored_progress = stored_progress.unwrap_or_default();
     let node = Arc::new(Node {
@@ -107,12 +108,19 @@ pub(super) async fn boot<D: Disk>(
         clients: setup.clients.clone(),
         directory_status: setup.directory_status.clone(),
     });
+    for record in &moves {
+        image.apply(record).map_err(AppendError::Unfit)?;
+    }
     let hosted: Vec<_> = Catalog::new(image.clone(), &node).hosted(&node).collect();
     // Every change to a partition raises its epoch, so a partition at epoch 0 has never changed cores.
     let never_moved = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
     let (journals, report) =
         prepare_recovery(disk, &hosted, setup.cores, never_moved, loss_policy(&node, &image), now).await?;
     report.iter().for_each(|report| log_recovery(None, report, &image));
+    if let (QuorumMember::Voter(voter), false) = (&mut member, moves.is_empty()) {
+        append_all(voter, &moves).await?;
+        image = member.durable_image().clone();
+    }
     let seed = |(id, journal)| CoreSeed { id: CoreId(id), node: node.clone(), image: image.clone(), journal };
     Ok(Booted { seeds: (0..).zip(journals).map(seed).collect(), registration, member, deleted })
 }
@@ -160,7 +168,13 @@ async fn record_start<D: Disk>(
 }
 
 /// Writes the startup records of a cluster's only broker. No other broker has partitions that they could move.
-async fn append_start_records<D: Disk>(setup: &Setup, voter: &mut Voter<D>) -> Result<(), BootError> {
+///
+/// The records that move partitions between cores are returned instead, to be written after recovery. If recovery
+/// refuses the moves, the broker can then still start with its previous number of cores.
+async fn append_start_records<D: Disk>(
+    setup: &Setup,
+    voter: &mut Voter<D>,
+) -> Result<Vec<MetadataRecord>, BootError> {
     let image = voter.image().clone();
     let settings = effective_settings(&setup.settings, &image);
     let start = BrokerStart {
@@ -169,7 +183,15 @@ async fn append_start_records<D: Disk>(setup: &Setup, voter: &mut Voter<D>) -> R
         unclean: setup.unclean,
     };
     let context = ControllerContext { image: &image, settings: &settings, cores: setup.cores };
-    let records: Vec<MetadataRecord> = start_records(context, &start);
+    let (moves, records): (Vec<_>, Vec<_>) = start_records(context, &start).into_iter().partition(|record| {
+        matches!(record, MetadataRecord::PartitionChanged { key, state }
+            if image.partition(*key).is_some_and(|old| old.core != state.core))
+    });
+    append_all(voter, &records).await?;
+    Ok(moves)
+}
+
+async fn append_all<D: Disk>(voter: &mut Voter<D>, records: &[MetadataRecord]) -> Result<(), BootError> {
     for records in records.chunks(RECORDS_PER_APPEND) {
         voter.append(records).await?;
     }

@@ -12,7 +12,7 @@ use crate::node::connection::leases::ReadMemoryPressure;
 use crate::node::directory_status::DirectoryStatus;
 use crate::node::last_write::LastWrite;
 use crate::node::process::CoreDirect;
-use crate::shard::{ScrubLimits, ShardSettings, SpaceLimits};
+use crate::shard::{ScrubLimits, ShardSettings, SpaceLimits, SpaceTurns};
 
 /// The startup configuration and shared state that every core of a broker receives.
 #[derive(Clone, Debug)]
@@ -49,6 +49,8 @@ pub struct Setup {
     pub last_write: LastWrite,
     /// How many cores are short of memory for reads.
     pub tight_cores: ReadMemoryPressure,
+    /// The order in which cores backfill on a nearly full disk.
+    pub space_turns: SpaceTurns,
 }
 
 /// The memory and journal limits of one core.
@@ -100,6 +102,7 @@ impl Setup {
             caches_reads: self.caches_reads,
             scrub_interval_ms: scrub.interval_ms,
             space: space_limits(&self.settings, self.cores),
+            space_turns: self.space_turns.clone(),
             clock_synchronised,
             ..ShardSettings::default()
         }

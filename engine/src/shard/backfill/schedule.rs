@@ -8,11 +8,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::state::Backfiller;
-use super::step::STEP_BYTES;
+use super::step::{STEP_BYTES, SpaceBudget};
 use crate::base::{Instant, Site, buggify};
 use crate::io::{BLOCK, Disk, DiskResult};
 use crate::shard::backlog::read::Unreadable;
-use crate::shard::space::admission::AppendPurpose;
+use crate::shard::checkpoint::state::Checkpointer;
 use crate::shard::transfer::yield_now;
 
 /// The number of partitions that are backfilled concurrently when the work cannot wait.
@@ -42,10 +42,10 @@ impl<D: Disk> Backfiller<D> {
     }
 
     /// Backfills with spare bandwidth, or to release disk space, until shutdown begins.
-    pub(in crate::shard) async fn run_backfill(&self) {
+    pub(in crate::shard) async fn run_backfill(&self, checkpointer: &Checkpointer<D>) {
         while !self.health.is_draining() && !self.health.is_closing() && !self.env.settings().read_only {
             let concurrency = self.concurrency();
-            if concurrency == 0 || self.backfill_oldest(concurrency).await != Ok(true) {
+            if concurrency == 0 || self.backfill_oldest(concurrency, checkpointer).await != Ok(true) {
                 self.env.signals.ticked.wait().await;
             }
         }
@@ -69,25 +69,58 @@ impl<D: Disk> Backfiller<D> {
         }
     }
 
-    /// Takes one step for up to `count` partitions that need the oldest file. Returns false if there is none,
-    /// or if the disk cannot take the rest of that file.
+    /// Takes one step for up to `count` partitions that need the oldest file, or releases the whole file if space is
+    /// tight. Returns false if there is no such partition, or if the disk cannot take the rest of that file.
     ///
     /// # Errors
     /// Returns the error of a failed step. That partition is skipped for a while, or for the rest of a shutdown.
-    pub(in crate::shard) async fn backfill_oldest(&self, count: usize) -> DiskResult<bool> {
-        let slots = self.oldest_partitions();
-        if slots.is_empty() || self.backlog.is_space_tight() && !self.can_release_file(&slots).await {
-            return Ok(false);
+    pub(in crate::shard) async fn backfill_oldest(
+        &self,
+        count: usize,
+        checkpointer: &Checkpointer<D>,
+    ) -> DiskResult<bool> {
+        let Some((file, slots)) = self.oldest_file() else { return Ok(false) };
+        if self.backlog.is_space_tight() {
+            return Box::pin(self.release_in_turn(file, count, checkpointer)).await;
         }
-        let steps = join_all(slots.into_iter().take(count).map(|slot| self.step_or_postpone(slot))).await;
+        self.step_partitions(&slots, count, SpaceBudget::Share).await.map(|()| true)
+    }
+
+    /// Copies and releases the file with incarnation `file` while the other shards wait. One shard's share of the free
+    /// space may be smaller than a file, and concurrent copies could fill the disk before any of them is complete.
+    async fn release_in_turn(
+        &self,
+        file: u64,
+        count: usize,
+        checkpointer: &Checkpointer<D>,
+    ) -> DiskResult<bool> {
+        let turn = self.env.settings().space_turns.enqueue();
+        while !turn.is_current() && !self.health.is_closing() {
+            self.env.signals.ticked.wait().await;
+        }
+        while let Some((_, slots)) = self.oldest_file().filter(|(oldest, _)| *oldest == file) {
+            if !self.can_release_file(&slots).await? || self.health.is_closing() {
+                return Ok(false);
+            }
+            self.step_partitions(&slots, count, SpaceBudget::Whole).await?;
+        }
+        self.backlog.refresh();
+        if self.backlog.needs_checkpoint() && !self.health.is_closing() {
+            checkpointer.checkpoint_both().await?;
+        }
+        Ok(true)
+    }
+
+    async fn step_partitions(&self, slots: &[u32], count: usize, budget: SpaceBudget) -> DiskResult<()> {
+        let steps = join_all(slots.iter().take(count).map(|&slot| self.step_or_postpone(slot, budget))).await;
         // A step may end without I/O.
         yield_now().await;
-        steps.into_iter().collect::<DiskResult<()>>().map(|()| true)
+        steps.into_iter().collect()
     }
 
     /// Whether there is space for all that these partitions need from the oldest file. A partial copy would use up the
     /// disk's reserve and release nothing.
-    async fn can_release_file(&self, slots: &[u32]) -> bool {
+    async fn can_release_file(&self, slots: &[u32]) -> DiskResult<bool> {
         let mut bytes = 0;
         for &slot in slots {
             let Some((key, ranges)) = self
@@ -104,7 +137,7 @@ impl<D: Disk> Backfiller<D> {
                 bytes += range.end.min(end + BLOCK as u64) - range.start;
             }
         }
-        self.space.admits(AppendPurpose::Commit, bytes)
+        self.space.fits_in_turn(bytes).await
     }
 
     /// Ends the delay for partitions whose backfill has failed.
@@ -112,19 +145,20 @@ impl<D: Disk> Backfiller<D> {
         self.table.borrow_mut().iter_mut().for_each(|partition| partition.backfill_retry_at = Instant(0));
     }
 
-    fn oldest_partitions(&self) -> Vec<u32> {
+    /// The incarnation of the oldest file that can be backfilled, and the partitions that need it.
+    fn oldest_file(&self) -> Option<(u64, Vec<u32>)> {
         let (table, now) = (self.table.borrow(), self.clock.now().mono);
         let candidates = table.slots().iter().zip(0..).filter_map(|(partition, slot)| {
             let partition =
                 partition.as_deref().filter(|p| !p.is_quiesced() && p.backfill_retry_at <= now)?;
             Some((partition.deferred.as_slice().first()?.first.incarnation, slot))
         });
-        let oldest = candidates.clone().map(|(file, _)| file).min();
-        candidates.filter(|(file, _)| Some(*file) == oldest).map(|(_, slot)| slot).collect()
+        let oldest = candidates.clone().map(|(file, _)| file).min()?;
+        Some((oldest, candidates.filter(|(file, _)| *file == oldest).map(|(_, slot)| slot).collect()))
     }
 
-    async fn step_or_postpone(&self, slot: u32) -> DiskResult<()> {
-        let result = self.step(slot, Unreadable::Fail).await;
+    async fn step_or_postpone(&self, slot: u32, budget: SpaceBudget) -> DiskResult<()> {
+        let result = self.step(slot, Unreadable::Fail, budget).await;
         if let Err(error) = &result
             && let Some(partition) = self.table.borrow_mut().partition(slot)
         {

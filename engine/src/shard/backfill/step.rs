@@ -18,6 +18,15 @@ use crate::shard::space::admission::AppendPurpose;
 /// The bytes per step and flush. A larger step would stall commits on a throttled disk.
 pub(super) const STEP_BYTES: u64 = 1 << 20;
 
+/// The free space that a step may use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SpaceBudget {
+    /// This shard's share, which the step checks.
+    Share,
+    /// All of it. The caller holds the turn and has checked that the rest of the oldest journal file fits.
+    Whole,
+}
+
 /// The first bytes of a range, ready to be written.
 struct Step {
     log: FileKey,
@@ -47,7 +56,7 @@ impl<D: Disk> Backfiller<D> {
             if self.health.is_draining() {
                 return Err(DiskError::found(DiskOp::Write, log.name()));
             }
-            Box::pin(self.step(slot, unreadable)).await?;
+            Box::pin(self.step(slot, unreadable, SpaceBudget::Share)).await?;
         }
         Ok(())
     }
@@ -58,15 +67,20 @@ impl<D: Disk> Backfiller<D> {
         slot: u32,
         unreadable: Unreadable,
     ) -> DiskResult<()> {
-        while let Some(step) = Box::pin(self.read_step(slot, unreadable)).await? {
+        while let Some(step) = Box::pin(self.read_step(slot, unreadable, SpaceBudget::Share)).await? {
             Box::pin(self.write_step(slot, &step)).await?;
         }
         Ok(())
     }
 
     /// Copies up to [`STEP_BYTES`]. Does nothing if another task changes the range or quiesces the partition first.
-    pub(super) async fn step(&self, slot: u32, unreadable: Unreadable) -> DiskResult<()> {
-        let Some(step) = self.read_step(slot, unreadable).await? else { return Ok(()) };
+    pub(super) async fn step(
+        &self,
+        slot: u32,
+        unreadable: Unreadable,
+        budget: SpaceBudget,
+    ) -> DiskResult<()> {
+        let Some(step) = self.read_step(slot, unreadable, budget).await? else { return Ok(()) };
         if !self.lock_unless_quiesced(slot).await {
             return Ok(());
         }
@@ -111,24 +125,31 @@ impl<D: Disk> Backfiller<D> {
             .is_some_and(|(_, now)| start(&now) == start(&step.range) && now.end >= step.range.end)
     }
 
-    async fn read_step(&self, slot: u32, unreadable: Unreadable) -> DiskResult<Option<Step>> {
+    async fn read_step(
+        &self,
+        slot: u32,
+        unreadable: Unreadable,
+        budget: SpaceBudget,
+    ) -> DiskResult<Option<Step>> {
         let Some((log, range)) = self.first_range(slot) else { return Ok(None) };
         self.segment_reader.free_memory_for_read(&self.env.disk);
         let mut end = range.end.min(range.start + STEP_BYTES);
-        if self.backlog.is_space_tight() {
+        if budget == SpaceBudget::Whole || self.backlog.is_space_tight() {
             // Stop just after the oldest journal file, so that it is released before more space is used.
             let boundary = self.backlog.end_of_first_file(log.partition, &range).await?;
             end = end.min((boundary + 1).next_multiple_of(BLOCK as u64));
         }
-        if !self.space.admits(AppendPurpose::Commit, end - range.start) {
-            return Err(DiskError {
-                op: DiskOp::Write,
-                file: log.name(),
-                fault: DiskFault::NoSpace,
-                errno: 0,
-            });
+        if budget == SpaceBudget::Share {
+            if !self.space.admits(AppendPurpose::Commit, end - range.start) {
+                return Err(DiskError {
+                    op: DiskOp::Write,
+                    file: log.name(),
+                    fault: DiskFault::NoSpace,
+                    errno: 0,
+                });
+            }
+            self.space.record_admitted(end - range.start);
         }
-        self.space.record_admitted(end - range.start);
         let mut bytes = vec![0; (end - range.start) as usize];
         let read =
             self.backlog.read_deferred(log.partition, &range, range.start, &mut bytes, unreadable).await?;

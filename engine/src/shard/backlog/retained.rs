@@ -181,7 +181,8 @@ impl<D: Disk> Backlog<D> {
             while (self.journal.has_vacancy() || spare.len() > keep)
                 && let Some(number) = spare.pop()
             {
-                self.journal.release(number, true);
+                // On a nearly full disk, the backfill of the next file needs this file's space.
+                self.journal.release(number, !self.is_space_tight());
             }
         }
         self.env.signals.files.notify();

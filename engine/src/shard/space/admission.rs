@@ -238,6 +238,11 @@ impl SpaceTracker {
         self.level <= worst && self.admitted + bytes <= share
     }
 
+    /// The free bytes that a backfill must leave for metadata and for the admitted appends of all shards.
+    pub(crate) fn backfill_reserve(&self) -> u64 {
+        self.critical_floor() + self.admitted * u64::from(self.limits.shards)
+    }
+
     /// Records that an append was rejected for lack of space.
     pub(crate) fn record_rejection(&mut self, purpose: AppendPurpose) {
         self.rejected_produce |= purpose == AppendPurpose::Produce;

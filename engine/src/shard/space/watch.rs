@@ -17,6 +17,13 @@ impl<D: Disk> SpaceMonitor<D> {
         self.env.disk.space().await
     }
 
+    /// Whether the whole free space can take `bytes`. It queries the disk, because the last check may have been made
+    /// during another shard's turn.
+    pub(in crate::shard) async fn fits_in_turn(&self, bytes: u64) -> DiskResult<bool> {
+        let free = self.disk_space().await?.free;
+        Ok(bytes + self.state.borrow().space.backfill_reserve() <= free)
+    }
+
     /// Sets new disk space limits, which apply from the next check.
     pub fn set_space_limits(&self, limits: SpaceLimits) {
         self.state.borrow_mut().space.set_limits(limits);

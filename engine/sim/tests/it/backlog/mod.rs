@@ -2,6 +2,7 @@
 
 mod bandwidth;
 mod faults;
+mod low_space;
 
 use std::ops::Range;
 use std::time::Duration;

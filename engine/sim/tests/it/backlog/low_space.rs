@@ -1,0 +1,92 @@
+//! A broker whose shards all have a backlog on one nearly full disk.
+
+use engine::base::Site;
+use sim::node::setup;
+use sim::{SimNode, World};
+use wire::ErrorCode;
+
+use super::{ACCUMULATE, SECOND, force};
+use crate::node::{create, read_all, send};
+
+const CORES: u16 = 4;
+const FILE_BYTES: u64 = 1 << 20;
+const FLOOR_BYTES: u64 = 2 << 20;
+const BATCHES: i64 = 120;
+
+async fn start(world: &World, cores: u16) -> Result<SimNode, String> {
+    let mut setup = setup(cores, &[]);
+    (setup.sizes.journal_bytes, setup.sizes.journal_bytes_first) = (FILE_BYTES, FILE_BYTES);
+    (setup.settings.disk_floor_bytes, setup.settings.disk_ballast_bytes) = (Some(FLOOR_BYTES), 0);
+    SimNode::start(world, setup).await
+}
+
+/// Leaves space for one and a half journal files above the critical level, which is half the floor.
+async fn nearly_full(world: &World) -> SimNode {
+    let node = start(world, CORES).await.unwrap();
+    let mut client = node.connect(0);
+    assert_eq!(create(&mut client, "t", CORES.into()).await, ErrorCode::None);
+    for offset in 0..BATCHES {
+        // The last batches are copied, so that the backlog ends before the active journal file.
+        force(if offset < 80 { ACCUMULATE } else { &[Site::HoldBackfill] });
+        for partition in 0..CORES.into() {
+            assert_eq!(
+                send(&mut client, "t", partition, &"x".repeat(30_000)).await,
+                (ErrorCode::None, offset)
+            );
+        }
+    }
+    for core in &node.cores {
+        core.shard.checkpointer().checkpoint_both().await.unwrap();
+        assert!(core.shard.stats().backlog_bytes > 2 * FILE_BYTES);
+    }
+    world.sleep(SECOND).await;
+    let capacity = world.used() + FLOOR_BYTES / 2 + FILE_BYTES * 3 / 2;
+    world.faults(|f| f.capacity = Some(capacity));
+    world.sleep(SECOND).await;
+    node
+}
+
+fn assert_backfilled(node: &SimNode) {
+    for stats in node.cores.iter().map(|core| core.shard.stats()) {
+        assert_eq!((stats.backlog_bytes, stats.backlog_file_bytes, stats.no_space_errors), (0, 0, 0));
+    }
+}
+
+#[test]
+fn shards_take_turns_with_the_free_space() {
+    World::new(1).run(async |w| {
+        let node = nearly_full(&w).await;
+        force(&[]);
+        w.sleep(10 * SECOND).await;
+        assert_backfilled(&node);
+    });
+}
+
+#[test]
+fn shutdown_completes_the_backlog_of_every_shard() {
+    World::new(2).run(async |w| {
+        let node = nearly_full(&w).await;
+        node.stop().await.unwrap();
+        assert_backfilled(&node);
+    });
+}
+
+#[test]
+fn refused_change_of_cores_keeps_the_previous_placement() {
+    let world = World::new(3);
+    world.run(async |w| drop(nearly_full(&w).await));
+    world.crash();
+    for cores in [2, CORES] {
+        world.run(async move |w| {
+            let capacity = w.used() + 6 * FILE_BYTES;
+            w.faults(|f| f.capacity = Some(capacity));
+            let started = start(&w, cores).await;
+            if cores == CORES {
+                assert_eq!(read_all(&mut started.unwrap().connect(0), "t").await.0, BATCHES);
+            } else {
+                assert!(started.is_err_and(|error| error.contains("moving partitions")));
+            }
+        });
+        world.crash();
+    }
+}
