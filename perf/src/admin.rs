@@ -70,6 +70,14 @@ pub fn ask(at: &str, security: &SecurityArgs, method: &str, path: &str) -> anyho
     AdminEndpoint::new(at, security)?.request(method, path)
 }
 
+/// Returns the body of a GET response, whatever its status.
+///
+/// # Errors
+/// The endpoint is unreachable, or the TLS settings are invalid.
+pub fn get_any_status(at: &str, security: &SecurityArgs, path: &str) -> anyhow::Result<String> {
+    Ok(AdminEndpoint::new(at, security)?.send("GET", path)?.1)
+}
+
 /// An admin address and its TLS settings.
 #[derive(Debug)]
 pub(crate) struct AdminEndpoint {
@@ -85,6 +93,15 @@ impl AdminEndpoint {
 
     /// Returns the body of a successful response.
     pub(crate) fn request(&self, method: &str, path: &str) -> anyhow::Result<String> {
+        let (line, body) = self.send(method, path)?;
+        if !line.starts_with("HTTP/1.1 200") {
+            return Err(AdminStatus { at: self.at.clone(), line }.into());
+        }
+        Ok(body)
+    }
+
+    /// Returns the status line and the body of the response.
+    fn send(&self, method: &str, path: &str) -> anyhow::Result<(String, String)> {
         let address = self.at.strip_prefix(HTTPS).unwrap_or(&self.at);
         let stream = connect(address, TIMEOUT).map_err(|error| self.unreachable(error))?;
         stream.set_read_timeout(Some(TIMEOUT))?;
@@ -103,11 +120,7 @@ impl AdminEndpoint {
         let response = response.map_err(|error| self.unreachable(error))?;
         let (head, body) =
             response.split_once("\r\n\r\n").context("the admin endpoint sent an invalid HTTP response")?;
-        if !head.starts_with("HTTP/1.1 200") {
-            let line = head.lines().next().unwrap_or_default().to_owned();
-            return Err(AdminStatus { at: self.at.clone(), line }.into());
-        }
-        Ok(body.to_owned())
+        Ok((head.lines().next().unwrap_or_default().to_owned(), body.to_owned()))
     }
 
     fn unreachable(&self, error: io::Error) -> AdminUnreachable {

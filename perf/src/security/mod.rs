@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `names` | The Java, librdkafka and rpk names of each setting |
 //! | `settings` | Merges flags and property files |
+//! | `profiles` | Stores settings under a name |
 //! | `secrets` | Resolves `${env:…}` and `${file:…}`; hides secrets from the process list and reports |
 //! | `tls` | Loads trusted CAs and the client certificate |
 //! | `sasl` | Selects the mechanism and credentials |
@@ -17,6 +18,7 @@
 pub(crate) mod certificate;
 mod names;
 pub(crate) mod portable;
+pub mod profiles;
 mod sasl;
 pub mod secrets;
 mod settings;
@@ -83,6 +85,12 @@ impl SecurityArgs {
     #[must_use]
     pub fn is_given(&self) -> bool {
         self.command_config.is_some() || !self.properties.is_empty()
+    }
+
+    /// Whether a `-X` flag sets the bootstrap brokers.
+    #[must_use]
+    pub fn sets_brokers(&self) -> bool {
+        self.properties.iter().any(|flag| matches!(settings::parse_flag(flag), Ok(Some((Key::Brokers, ..)))))
     }
 
     /// Reads the file, and the keys and secrets that are named.

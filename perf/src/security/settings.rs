@@ -29,14 +29,8 @@ impl Settings {
             }
         }
         for flag in flags {
-            let (name, value) =
-                flag.split_once('=').context("-X takes NAME=VALUE; `-X help` lists the names")?;
-            let name = name.trim();
-            match (names::key(name), names::nearest(name)) {
-                (Some(key), _) => drop(given.insert(key, (name.to_owned(), value.to_owned()))),
-                _ if names::NEEDLESS.contains(&name) => {}
-                (None, Some(meant)) => bail!("unknown setting {name}; did you mean {meant}?"),
-                (None, None) => bail!("unknown setting {name}; `-X help` lists the names"),
+            if let Some((key, name, value)) = parse_flag(flag)? {
+                given.insert(key, (name.to_owned(), value.to_owned()));
             }
         }
         for (name, value) in given.values_mut() {
@@ -78,5 +72,17 @@ impl Settings {
     pub(super) fn switch(&self, key: Key) -> anyhow::Result<Option<bool>> {
         let value = self.get(key).map(|value| value.to_ascii_lowercase().parse());
         value.transpose().with_context(|| self.name(key))
+    }
+}
+
+/// Splits `NAME=VALUE`. Returns `None` for a setting that only Java clients need.
+pub(super) fn parse_flag(flag: &str) -> anyhow::Result<Option<(Key, &str, &str)>> {
+    let (name, value) = flag.split_once('=').context("-X takes NAME=VALUE; `-X help` lists the names")?;
+    let name = name.trim();
+    match (names::key(name), names::nearest(name)) {
+        (Some(key), _) => Ok(Some((key, name, value))),
+        _ if names::NEEDLESS.contains(&name) => Ok(None),
+        (None, Some(meant)) => bail!("unknown setting {name}; did you mean {meant}?"),
+        (None, None) => bail!("unknown setting {name}; `-X help` lists the names"),
     }
 }

@@ -7,6 +7,7 @@ use super::connect::ConnectionArgs;
 use super::output::{OutputArgs, OutputFormat, print_json};
 use super::placement::add::{self, AddArgs};
 use super::placement::decommission::{self, DecommissionArgs};
+use super::placement::maintenance::{self, MaintenanceArgs};
 use super::placement::rebalance::{self, RebalanceArgs};
 use super::status::ClusterStatus;
 use super::table::terminal_columns;
@@ -59,6 +60,8 @@ enum ClusterCommand {
     Add(AddArgs),
     /// Balance data, replicas and leaders across brokers and racks while the cluster stays online
     Rebalance(RebalanceArgs),
+    /// Move leadership off a broker before a restart, and allow it back afterwards
+    Maintenance(MaintenanceArgs),
     /// Remove a broker permanently: move its replicas away, wait for it to be stopped, and unregister it
     #[command(visible_alias = "drain")]
     Decommission(DecommissionArgs),
@@ -126,6 +129,9 @@ pub fn run_cluster(args: &ClusterArgs) -> anyhow::Result<u8> {
     }
     match &args.command {
         Some(ClusterCommand::Add(args)) => return add::run(&mut cluster, args, look),
+        Some(ClusterCommand::Maintenance(args)) => {
+            return maintenance::run(&mut cluster, args, look).map(|()| 0);
+        }
         Some(ClusterCommand::Rebalance(args)) => return rebalance::run(&mut cluster, args, look),
         Some(ClusterCommand::Decommission(args)) => return decommission::run(&mut cluster, args, look),
         _ => {}

@@ -1,18 +1,21 @@
-//! What every command that talks to a broker shares: where the brokers are, and how to get in.
+//! The connection options of all commands that talk to a broker.
+
+use std::ffi::OsString;
 
 use perf::address::broker_address;
+use perf::security::profiles::ProfileStore;
 use perf::security::{ClientProfile, SecurityArgs};
 
 use super::exit::UsageError;
 
-/// Where a broker listens that was told nothing.
+/// The broker's default listener.
 const DEFAULT: &str = "127.0.0.1:9092";
 
 /// Where the brokers are.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct ConnectionArgs {
-    /// Bootstrap brokers, comma-separated; the port defaults to 9092 [default: bootstrap.servers from --command-config,
-    /// or 127.0.0.1:9092]
+    /// Bootstrap brokers, comma-separated; the port defaults to 9092 [default: bootstrap.servers from --command-config
+    /// or the profile, else 127.0.0.1:9092]
     #[arg(
         long,
         short,
@@ -25,6 +28,9 @@ pub(super) struct ConnectionArgs {
         env = "RINGLOG_BROKERS"
     )]
     brokers: Vec<String>,
+    /// Connection profile to use instead of the current one; see `ringlog profile`
+    #[arg(long, global = true, help_heading = "Global", value_name = "NAME", env = "RINGLOG_PROFILE")]
+    profile: Option<String>,
     #[command(flatten)]
     security: SecurityArgs,
 }
@@ -32,12 +38,44 @@ pub(super) struct ConnectionArgs {
 impl ConnectionArgs {
     /// The brokers, at least one, and what connections to them are made with.
     pub(super) fn profile(&self) -> Result<ClientProfile, UsageError> {
-        let mut profile = self.security.read()?;
+        let mut profile = self.security().map_err(UsageError::because)?.read()?;
         if !self.brokers.is_empty() {
             profile.brokers.clone_from(&self.brokers);
         } else if profile.brokers.is_empty() {
             profile.brokers.push(DEFAULT.to_owned());
         }
         Ok(profile)
+    }
+
+    /// The security flags, with the selected profile as their property file.
+    pub(super) fn security(&self) -> anyhow::Result<SecurityArgs> {
+        let mut security = self.security.clone();
+        let has_file = security.command_config.is_some();
+        let has_brokers = !self.brokers.is_empty() || security.sets_brokers();
+        if let Some(name) = self.profile.as_deref().filter(|name| !name.is_empty()) {
+            // An exported RINGLOG_BROKERS would otherwise send the profile's credentials to another cluster.
+            anyhow::ensure!(
+                !has_file && self.brokers.is_empty(),
+                "profile {name} cannot be combined with --brokers, --command-config or their environment \
+                 variables; override its settings with -X"
+            );
+            security.command_config = Some(ProfileStore::of_user()?.path(name)?);
+        } else if !has_file
+            && !has_brokers
+            && let Ok(store) = ProfileStore::of_user()
+        {
+            security.command_config = store.current()?.map(|name| store.path(&name)).transpose()?;
+        }
+        Ok(security)
+    }
+
+    /// The same options as arguments for a child process.
+    pub(super) fn to_arguments(&self) -> Vec<OsString> {
+        let brokers = self.brokers.iter().map(|broker| ("--brokers", broker.into()));
+        let profile = self.profile.iter().map(|name| ("--profile", name.into()));
+        let file = self.security.command_config.iter().map(|path| ("--command-config", path.into()));
+        let settings = self.security.properties.iter().map(|setting| ("-X", setting.into()));
+        let options = brokers.chain(profile).chain(file).chain(settings);
+        options.flat_map(|(flag, value): (&str, OsString)| [flag.into(), value]).collect()
     }
 }

@@ -25,6 +25,7 @@ mod cluster;
 pub mod config;
 pub(crate) mod connect;
 pub mod consume;
+pub mod debug;
 pub mod doctor;
 mod elect;
 mod escape;
@@ -39,6 +40,7 @@ pub mod partition;
 mod pattern;
 mod placement;
 pub mod produce;
+pub mod profile;
 mod quorum;
 pub mod quota;
 mod reassign;
@@ -138,7 +140,7 @@ pub enum Command {
     /// Create, list, describe, alter and delete topics
     #[command(alias = "topics")]
     Topic(topic::TopicArgs),
-    /// Show partition leaders, ISRs and reassignments, and elect leaders
+    /// Show partition leaders, ISRs and reassignments, move replicas, and elect leaders
     #[command(alias = "partitions")]
     Partition(partition::PartitionArgs),
     /// List, describe, reset and delete consumer groups
@@ -169,6 +171,11 @@ pub enum Command {
     Log(LogArgs),
     /// Check that this machine meets the broker's requirements, and suggest fixes
     Doctor(doctor::DoctorArgs),
+    /// Save and select connection profiles
+    #[command(alias = "profiles")]
+    Profile(profile::ProfileArgs),
+    /// Collect diagnostics for a bug report
+    Debug(debug::DebugArgs),
     /// Print a shell completion script
     Completions(reference::CompletionsArgs),
     /// Print the manual page, or write one for each command
@@ -197,6 +204,7 @@ impl Command {
                 | Command::Quota(_)
                 | Command::Clock(_)
                 | Command::Report(_)
+                | Command::Profile(_)
                 | Command::Doctor(_)
                 | Command::Completions(_)
                 | Command::Man(_)
@@ -252,7 +260,9 @@ fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
         Some(Command::Cluster(args)) => broker::run_cluster(&args).map(ExitCode::from),
         Some(Command::Broker(args)) => broker::run_broker(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Topic(args)) => topic::run(&args).map(|()| ExitCode::SUCCESS),
-        Some(Command::Partition(args)) => partition::run(&args).map(|()| ExitCode::SUCCESS),
+        Some(Command::Partition(args)) => partition::run(&args).map(ExitCode::from),
+        Some(Command::Profile(args)) => profile::run(&args).map(|()| ExitCode::SUCCESS),
+        Some(Command::Debug(args)) => debug::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Group(args)) => group::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Txn(args)) => txn::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Config(args)) => config::run(&args).map(|()| ExitCode::SUCCESS),

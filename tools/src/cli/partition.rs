@@ -1,4 +1,4 @@
-//! `ringlog partition`: who has a partition, who is in sync, and what is on its way to other brokers. Elections are in `elect`.
+//! `ringlog partition`: describes replicas, ISRs and reassignments, and dispatches the other subcommands.
 
 use std::collections::HashMap;
 
@@ -10,6 +10,7 @@ use super::connect::ConnectionArgs;
 use super::elect;
 use super::output::{OutputArgs, OutputFormat, print_json};
 use super::pattern::Pattern;
+use super::placement::move_partitions::{self, MoveArgs};
 use super::reassign::{OngoingReassignment, moves};
 use super::replica_lag::ReplicaLags;
 use super::table::{table_within, terminal_columns};
@@ -35,14 +36,21 @@ enum PartitionCommand {
     },
     /// Run a preferred leader election, or an unclean leader election with --unclean
     Elect(elect::ElectArgs),
+    /// Move partitions to other brokers or log directories
+    Move(MoveArgs),
 }
 
-/// Runs the command.
-pub fn run(args: &PartitionArgs) -> anyhow::Result<()> {
+/// Runs the command and returns the exit code.
+pub fn run(args: &PartitionArgs) -> anyhow::Result<u8> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     let topics = match &args.command {
         PartitionCommand::Describe { topics } => topics,
-        PartitionCommand::Elect(elect) => return elect::run(&mut cluster, elect, args.output.look()),
+        PartitionCommand::Elect(elect) => {
+            return elect::run(&mut cluster, elect, args.output.look()).map(|()| 0);
+        }
+        PartitionCommand::Move(moves) => {
+            return move_partitions::run(&mut cluster, moves, args.output.look());
+        }
     };
     let mut found = cluster.topics(None)?;
     found.retain(|t| topics.is_empty() || topics.iter().any(|pattern| pattern.takes(&t.name)));
@@ -55,7 +63,7 @@ pub fn run(args: &PartitionArgs) -> anyhow::Result<()> {
         OutputFormat::Json => print_json([("partitions", json_of(&found, &moves, &lags))]),
         OutputFormat::Text => print!("{}", text_of(&found, &moves, &lags, terminal_columns())),
     }
-    Ok(())
+    Ok(0)
 }
 
 fn each(topics: &[TopicInfo]) -> impl Iterator<Item = (NamedPartition, &PartitionInfo)> {

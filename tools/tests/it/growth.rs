@@ -293,3 +293,43 @@ fn a_rebalance_keeps_the_throttles_of_an_operator() {
     assert_eq!(loads(&at), [(1, 1, 1), (2, 1, 1)]);
     assert_eq!(limits(&at), expected);
 }
+
+#[test]
+fn a_moved_partition_keeps_its_records_and_maintenance_survives_a_restart() {
+    let dir = directory();
+    let cluster = Growing::new(dir.path());
+    let [_first, _second, third] = [1, 2, 3].map(|id| cluster.start(id));
+    let at = cluster.at(&[1]);
+    let query = |line: &str| serde_json::from_str::<Value>(&ringlog(&at, &format!("{line} -J"), "")).unwrap();
+    let partition = || query("partition describe t")["partitions"][0].clone();
+    let refuses = |line: &str, reason: &str| {
+        let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+            .args(line.split(' '))
+            .args(["-b", &at])
+            .output()
+            .unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && error.contains(reason), "{line}: {error}");
+    };
+    ringlog(&at, "topic create t -p 1 --replication-factor 2", "");
+    ringlog(&at, "produce -t t", "a\nb\n");
+    ringlog(&at, "partition move t -p 0:1,2", "");
+    ringlog(&at, "partition move t -p 0:3,2 --dry-run", "");
+    refuses("partition move t -p 0:3", "needs 2 replicas");
+    refuses("partition move t -p 0:3,9", "broker 9 is not running");
+    refuses("partition move t -p 0:3,2 -p 1:3,2", "no partition 1");
+    refuses("partition move t -p 0:3,2 --log-dir 3:/absent", "no online log directory");
+    assert_eq!(partition()["replicas"], json!([1, 2]));
+    ringlog(&at, "partition move t -p 0:3,2", "");
+    assert_eq!((&partition()["replicas"], &partition()["leader"]), (&json!([3, 2]), &json!(3)));
+
+    ringlog(&at, "cluster maintenance enable 3", "");
+    assert_eq!(partition()["leader"], 2);
+    refuses("cluster maintenance enable 2", "broker 3 is in maintenance mode");
+    third.stop();
+    let _third = cluster.start(3);
+    until("broker 3 is back", || query("cluster maintenance status")["brokers"][2]["maintenance"] == true);
+    ringlog(&at, "cluster maintenance disable 3", "");
+    until("broker 3 leads again", || partition()["leader"] == 3);
+    assert_eq!(ringlog(&at, "consume -t t -e", ""), "a\nb\n");
+}

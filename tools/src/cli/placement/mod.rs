@@ -1,11 +1,12 @@
-//! `ringlog cluster add`, `rebalance` and `decommission`: online partition reassignment.
+//! The commands that move replicas and leadership while the cluster stays online.
 //!
 //! `engine::controller::balance` computes the plan. This module collects its input and executes it with standard Kafka
 //! admin requests.
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | `add`, `rebalance`, `decommission` | The commands |
+//! | `add`, `rebalance`, `decommission`, `maintenance`, `move_partitions` | The commands |
+//! | `log_dirs` | Moves replicas between the log directories of a broker |
 //! | `survey` | Collects brokers, racks, disk capacities and partition sizes |
 //! | `execute` | Executes a plan in steps, and cancels the current step on failure or interruption |
 //! | `throttle` | Sets and removes replication throttles |
@@ -15,6 +16,9 @@
 pub(super) mod add;
 pub(super) mod decommission;
 mod execute;
+mod log_dirs;
+pub(super) mod maintenance;
+pub(super) mod move_partitions;
 pub(super) mod rebalance;
 mod show;
 mod survey;

@@ -1,0 +1,132 @@
+//! Removes secrets from diagnostics. Where a name is ambiguous, its value is hidden.
+
+use std::cmp::Reverse;
+use std::sync::LazyLock;
+
+use regex::Regex;
+use serde_json::Value;
+
+const HIDDEN: &str = "[hidden]";
+
+/// Replacing shorter values would mostly hit unrelated text.
+const KNOWN_VALUE_BYTES_MIN: usize = 4;
+
+/// Parts of the names of settings that may hold secrets. `opts` covers JVM options.
+const SECRET_WORDS: [&str; 9] =
+    ["pass", "secret", "token", "jaas", "key", "credential", "user.info", "opts", "hmac"];
+
+/// Endings of the names of settings that only describe a secret.
+const PUBLIC_ENDINGS: [&str; 5] = [".location", ".filename", ".type", ".algorithm", ".ms"];
+
+/// Secrets that are recognizable in any text, each with its replacement.
+static PATTERNS: LazyLock<[(Regex, &str); 5]> = LazyLock::new(|| {
+    [
+        (r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|\z)", HIDDEN),
+        (r"(://)[^/\s,]+@", "${1}[hidden]@"),
+        (r"eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_.-]+", HIDDEN),
+        (r"(LoginModule\s+(?i-u:required|requisite|sufficient|optional)).*", "$1 [hidden]"),
+        // Quoting varies, so the rest of the line is hidden.
+        (r#"((?i-u:pass(words?|phrase)?|secret([._]key)?|token)(\\?"\s*:| ?=)).*"#, "${1}[hidden]"),
+    ]
+    .map(|(pattern, replacement)| (Regex::new(pattern).expect("the pattern is valid"), replacement))
+});
+
+/// Hides the values of secret settings, and remembers them in order to find them in logs.
+#[derive(Default)]
+pub(super) struct Redactor {
+    /// Longest first, because one secret may contain another.
+    secrets: Vec<String>,
+}
+
+impl Redactor {
+    /// Formats settings as `NAME=VALUE` lines.
+    pub(super) fn settings(&mut self, settings: Vec<(String, String)>) -> String {
+        let mut lines = String::new();
+        for (name, mut value) in settings {
+            // A broken line continuation turns JAAS options into settings.
+            if is_secret(&name) || !name.contains('.') && value.contains('"') {
+                self.remember(&value);
+                HIDDEN.clone_into(&mut value);
+            }
+            lines.extend([&name, "=", &value, "\n"]);
+        }
+        lines
+    }
+
+    /// Remembers a value, the items of a list and the quoted options of a JAAS entry.
+    fn remember(&mut self, value: &str) {
+        let parts = [value].into_iter().chain(value.split(',')).chain(value.split('"').skip(1).step_by(2));
+        self.secrets.extend(parts.filter(|part| part.len() >= KNOWN_VALUE_BYTES_MIN).map(str::to_owned));
+        self.secrets.sort_by_key(|secret| Reverse(secret.len()));
+        self.secrets.dedup();
+    }
+
+    /// Hides every occurrence of the remembered secrets.
+    pub(super) fn known_values(&self, log: &str) -> String {
+        self.secrets.iter().fold(text(log), |log, secret| log.replace(secret, HIDDEN))
+    }
+}
+
+fn is_secret(name: &str) -> bool {
+    let name = name.to_ascii_lowercase().replace('_', ".");
+    SECRET_WORDS.iter().any(|word| name.contains(word))
+        && !PUBLIC_ENDINGS.iter().any(|end| name.ends_with(end))
+}
+
+/// Hides private keys, tokens, credentials in URLs and assignments of passwords.
+pub(super) fn text(text: &str) -> String {
+    PATTERNS
+        .iter()
+        .fold(text.to_owned(), |text, (pattern, with)| pattern.replace_all(&text, *with).into_owned())
+}
+
+/// Applies [`text`] to each string of a JSON document, and hides the `value` of objects that name a secret.
+pub(super) fn json(document: &str) -> serde_json::Result<String> {
+    let mut value = serde_json::from_str(document)?;
+    redact_value(&mut value);
+    serde_json::to_string_pretty(&value)
+}
+
+fn redact_value(value: &mut Value) {
+    match value {
+        Value::String(string) => *string = text(string),
+        Value::Array(items) => items.iter_mut().for_each(redact_value),
+        Value::Object(fields) => {
+            if fields.get("name").and_then(Value::as_str).is_some_and(is_secret)
+                && let Some(Value::String(secret)) = fields.get_mut("value")
+            {
+                HIDDEN.clone_into(secret);
+            }
+            fields.values_mut().for_each(redact_value);
+        }
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hides_recognizable_secrets_and_keeps_the_other_lines() {
+        for line in [
+            "-----BEGIN EC PRIVATE KEY-----\nhunter2\n-----END EC PRIVATE KEY-----",
+            "https://bob:a@hunter2@idp/keys",
+            "bearer eyJhbGci.hunter2.c2ln",
+            r#"PlainLoginModule required user_bob="hunter2";"#,
+            r#"{"Password": "a b hunter2"}"#,
+            "-Dssl.key.password=hunter2",
+        ] {
+            let redacted = text(&format!("before\n{line}\nafter"));
+            assert!(!redacted.contains("hunter2"), "{redacted}");
+            assert!(redacted.starts_with("before\n") && redacted.ends_with("\nafter"), "{redacted}");
+        }
+    }
+
+    #[test]
+    fn json_stays_valid() {
+        let redacted = json(r#"[{"name": "a.secret", "value": "hunter2"}, "token=hunter2", 7]"#).unwrap();
+        assert!(!redacted.contains("hunter2"), "{redacted}");
+        assert_eq!(serde_json::from_str::<Value>(&redacted).unwrap()[2], 7);
+    }
+}
