@@ -18,8 +18,10 @@ use super::layers::{ConfiguredValue, Defaults, Layer, Origin};
 use super::listener::{self, Listener};
 use super::liveness::{self, LivenessSettings};
 use super::peers::{self, PeerSettings, PeerSources};
-use super::security::{SecuritySettings, StoreSource};
+use super::roles::{self, ProcessRoles};
+use super::security::SecuritySettings;
 use super::security_values;
+use super::store_reload;
 use super::tables;
 use super::topic::{self, TopicSettings};
 use super::transaction::TransactionSettings;
@@ -46,7 +48,9 @@ pub struct BrokerSettings {
     pub security: Arc<SecuritySettings>,
     /// `node.id`.
     pub node_id: NodeId,
-    /// `listeners`: at least one, names differ.
+    /// `process.roles`.
+    pub roles: ProcessRoles,
+    /// The client listeners, which have distinct names. Only a dedicated controller has none.
     pub listeners: Vec<Listener>,
     /// One for each listener, in their order; a port may be 0 where the listener's is. See
     /// [`BrokerSettings::advertise`].
@@ -59,8 +63,10 @@ pub struct BrokerSettings {
     pub rack: Option<String>,
     /// `replica.selector.class`: consumers are sent to a replica in their rack.
     pub selects_by_rack: bool,
-    /// `log.dirs`: the data directory.
-    pub data_dir: String,
+    /// `log.dirs`: the data directories, at least one.
+    pub log_dirs: Vec<String>,
+    /// `metadata.log.dir`.
+    pub metadata_dir: Option<String>,
     /// `num.partitions`, at least 1.
     pub num_partitions: i32,
     /// `default.replication.factor`, at least 1.
@@ -253,8 +259,11 @@ impl BrokerSettings {
         overrides: &BTreeMap<String, String>,
         ops: &[(String, AlterOp)],
     ) -> Result<BTreeMap<String, String>, ConfigError> {
-        let ops: &[_] =
-            &ops.iter().filter(|(name, op)| !self.asks_for_reload(name, op)).cloned().collect::<Vec<_>>();
+        let ops: &[_] = &ops
+            .iter()
+            .filter(|(name, op)| !store_reload::is_requested(&self.listeners, &self.security, name, op))
+            .cloned()
+            .collect::<Vec<_>>();
         let current = |def: &'static Def| self.given(def.name).map_or_else(String::new, |g| g.value.clone());
         let altered = alter::apply(overrides, ops, tables::find_or_keep, &current)?;
         let known = |name: &str| def(name).is_some();
@@ -353,19 +362,6 @@ impl BrokerSettings {
         self.advertised.iter().zip(bound).map(with_port).collect()
     }
 
-    /// Scripts for Kafka set the path that a listener's store has already, to have it read again. That happens by itself here.
-    fn asks_for_reload(&self, name: &str, op: &AlterOp) -> bool {
-        self.listeners.iter().zip(&self.security.listeners).any(|(listener, own)| {
-            let prefix = format!("listener.name.{}.", listener.name.to_ascii_lowercase());
-            let store = own.tls.as_ref().and_then(|tls| match name.strip_prefix(&prefix)? {
-                "ssl.keystore.location" => Some(&tls.keys),
-                "ssl.truststore.location" => tls.trusted.as_ref(),
-                _ => None,
-            });
-            matches!((store, op), (Some(StoreSource::File { path, .. }), AlterOp::Set(value)) if path == value)
-        })
-    }
-
     fn resolve(
         mut given: BTreeMap<&'static str, Vec<ConfiguredValue>>,
         unknown: BTreeMap<String, Origin>,
@@ -393,14 +389,16 @@ impl BrokerSettings {
         let bool = |name: &str| text(name).is_some_and(|v| v.eq_ignore_ascii_case("true"));
 
         let controllers = text("controller.listener.names").unwrap_or_default();
-        let listeners = listener::parse_listeners(text("listeners").unwrap_or_default(), controllers)?;
+        let roles = ProcessRoles::parse(text(roles::ROLES).unwrap_or_default())?;
+        let bound = text("listeners").unwrap_or_default();
+        let (listeners, advertised) =
+            roles.client_listeners(bound, text("advertised.listeners"), controllers)?;
         let map = text("listener.security.protocol.map").unwrap_or_default();
         let of_all = |name: &str| text(name).map(str::to_owned);
         let security = match security {
             Some(known) => known,
             None => Arc::new(security_values::resolve(&listeners, map, &of_all, of_listeners)?),
         };
-        let advertised = listener::parse_advertised(text("advertised.listeners"), &listeners, controllers)?;
         let node_id = NodeId(int("node.id") as i32);
         // `--listen` replaces the client listeners of a file, but not its controller listener.
         let controller_of = |name: &str| {
@@ -416,6 +414,9 @@ impl BrokerSettings {
             is_read_only: bool("server.read_only"),
             controller: controller_of("listeners"),
             advertised_controller: controller_of("advertised.listeners"),
+            roles,
+            inter_broker_name: text("inter.broker.listener.name").or(text("security.inter.broker.protocol")),
+            listeners: &listeners,
             advertised: &advertised,
             security: &security,
         })?;
@@ -446,6 +447,7 @@ impl BrokerSettings {
         }
         let settings = BrokerSettings {
             node_id,
+            roles,
             listeners,
             advertised,
             peers,
@@ -456,7 +458,8 @@ impl BrokerSettings {
             },
             rack: text("broker.rack").filter(|r| !r.is_empty()).map(str::to_owned),
             selects_by_rack: text("replica.selector.class") == Some(BY_RACK),
-            data_dir: text("log.dirs").unwrap_or_default().to_owned(),
+            log_dirs: super::def::directories(text("log.dirs").unwrap_or_default()),
+            metadata_dir: text("metadata.log.dir").filter(|dir| !dir.is_empty()).map(str::to_owned),
             num_partitions: int("num.partitions") as i32,
             default_replication_factor: long("default.replication.factor") as i16,
             auto_create_topics: bool("auto.create.topics.enable"),
@@ -537,6 +540,7 @@ impl BrokerSettings {
             host_name: host_name.to_owned(),
         };
         topic::parse(&BTreeMap::new(), &settings)?;
+        roles::check_maintenance(&settings)?;
         if settings.peers.is_some() {
             interbroker_security::check(&settings, &settings.security)?;
         }

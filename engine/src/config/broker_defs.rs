@@ -21,19 +21,8 @@ fn refuse_no_assignor(value: &str) -> Option<&'static str> {
     list_items(value).next().is_none().then_some("it must name an assignor")
 }
 
-fn refuse_no_broker(value: &str) -> Option<&'static str> {
-    list_items(value).all(|role| role != "broker").then_some(
-        "dedicated controllers are not supported, because every Ringlog broker is also a controller; \
-         include the broker role",
-    )
-}
-
-fn refuse_two_directories(value: &str) -> Option<&'static str> {
-    match list_items(value).count() {
-        0 => Some("it must name a directory"),
-        1 => None,
-        _ => Some("only one data directory is supported"),
-    }
+fn refuse_no_directory(value: &str) -> Option<&'static str> {
+    list_items(value).next().is_none().then_some("it must name a directory")
 }
 
 /// Every broker setting, by name.
@@ -60,6 +49,8 @@ pub(super) const DEFS: &[Def] = &[
     Def::new("broker.id", Kind::Int(-1, NODE_ID_MAX), Some("-1"), "Legacy alias of node.id. -1 means unset.")
         .fixed()
         .other_name_of("node.id"),
+    Def::new(super::roles::MAINTENANCE, Kind::Bool, Some("false"), "Ringlog only. Moves all leadership off this broker, \
+        except where no other replica can lead. It can only be set dynamically, for one broker."),
     Def::new("broker.rack", Kind::Text, None, "This broker's rack, which is reported to clients. A partition's replicas are placed in different \
         racks where possible.").fixed(),
     Def::new(
@@ -85,8 +76,8 @@ pub(super) const DEFS: &[Def] = &[
         "controller.listener.names",
         Kind::List(&[]),
         Some(""),
-        "Names of controller listeners, which do not serve clients. If the quorum settings name other \
-         nodes, the first listener is the default for interbroker.listen. Otherwise none is opened.",
+        "Names of controller listeners, which do not serve clients. In a cluster, the first one is the \
+         default for interbroker.listen. A standalone broker opens none.",
     )
     .fixed(),
     // Kafka's default is false: there controllers are processes of their own, which somebody counts. Here each broker can be one, and
@@ -120,7 +111,7 @@ pub(super) const DEFS: &[Def] = &[
         "cordoned.log.dirs",
         Kind::List(&[]),
         Some(""),
-        "Set to * or to the data directory to stop placing new replicas on this broker. Existing \
+        "The absolute paths of log directories that get no new replicas, or * for the whole broker. Existing \
          replicas stay. Set it dynamically, so that the other brokers see it.",
     ),
     Def::new(
@@ -315,9 +306,9 @@ pub(super) const DEFS: &[Def] = &[
     Def::new("log.cleanup.policy", Kind::List(&["delete", "compact"]), Some("delete"), "Default for the topic setting cleanup.policy."),
     Def::new("log.dir", Kind::Text, Some("data"), "Alias of log.dirs.")
         .fixed()
-        .refuse(refuse_two_directories)
+        .refuse(refuse_no_directory)
         .other_name_of("log.dirs"),
-    Def::new("log.dirs", Kind::Text, Some("data"), "The data directory. Only one is supported.").fixed().refuse(refuse_two_directories),
+    Def::new("log.dirs", Kind::Text, Some("data"), "The data directories, comma-separated. Use one per disk.").fixed().refuse(refuse_no_directory),
     Def::new(
         "log.flush.interval.messages",
         Kind::Long(1, i64::MAX),
@@ -393,8 +384,8 @@ pub(super) const DEFS: &[Def] = &[
         "max.connections.per.ip.overrides",
         Kind::Text,
         Some(""),
-        "Limits for single addresses, as ADDRESS:COUNT, comma-separated; 0 blocks an address. Host names other than localhost are \
-         not resolved: they are refused if they lower the limit, and otherwise ignored.",
+        "Limits for single addresses, as ADDRESS:COUNT, comma-separated; 0 blocks an address. Host names are resolved only at \
+         startup. An unresolved name is refused if it lowers the limit, and otherwise ignored.",
     ),
     Def::new(
         "max.decompressed.message.bytes",
@@ -416,6 +407,14 @@ pub(super) const DEFS: &[Def] = &[
         Some("1048588"),
         "Default for the topic setting max.message.bytes.",
     ),
+    Def::new(
+        "metadata.log.dir",
+        Kind::Text,
+        None,
+        "The directory in which a new broker stores the cluster metadata; by default the first of log.dirs. It holds \
+         partitions only if it is also in log.dirs. Existing metadata is not moved.",
+    )
+    .fixed(),
     Def::new(
         "min.insync.replicas",
         Kind::Int(1, i16::MAX as i32),
@@ -480,17 +479,18 @@ pub(super) const DEFS: &[Def] = &[
         "process.roles",
         Kind::List(&["broker", "controller"]),
         Some("broker,controller"),
-        "Roles of this process. The list must include broker: every broker is also a controller, and \
-         there are no dedicated controllers.",
+        "Roles of this node. With only controller, it hosts no replicas and opens no client listener. With only \
+         broker, it is not promoted to a voter of the metadata quorum.",
     )
-    .fixed()
-    .refuse(refuse_no_broker),
+    .fixed(),
     Def::new(
         "producer.id.expiration.ms",
         Kind::Int(1, i32::MAX),
         Some("86400000"),
         "How long the sequence numbers of an idle idempotent producer are retained.",
     ),
+    Def::new("replica.alter.log.dirs.io.max.bytes.per.second", Kind::Long(0, i64::MAX), Some("9223372036854775807"),
+        "Maximum bytes per second that this broker copies when it moves replicas between its log directories."),
     Def::new("replica.fetch.max.bytes", Kind::Int(0, i32::MAX), Some("1048576"), "Maximum bytes per partition in a replica fetch.")
         .support(NO_REPLICATION).fixed(),
     Def::new(

@@ -36,9 +36,11 @@ mod liveness;
 mod peers;
 mod plugin_defs;
 mod ringlog_defs;
+mod roles;
 mod security;
 mod security_defs;
 mod security_values;
+mod store_reload;
 mod suggest;
 mod tables;
 #[cfg(test)]
@@ -59,6 +61,7 @@ pub use layers::{Layer, Origin};
 pub use listener::Listener;
 pub use liveness::LivenessSettings;
 pub use peers::{PeerSettings, address};
+pub use roles::{MAINTENANCE, ProcessRoles};
 pub use security::{
     DelegationSettings, KeySource, ListenerSecurity, Protocol, RedactedString, SecuritySettings, StoreSource,
     TlsSettings, TokenSettings,

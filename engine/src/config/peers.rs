@@ -6,6 +6,7 @@ use auth::tls::ClientAuth;
 
 use super::def::{ConfigError, list_items};
 use super::listener::Listener;
+use super::roles::{ProcessRoles, ROLES};
 use super::security::SecuritySettings;
 use crate::base::NodeId;
 use crate::io::Address;
@@ -18,12 +19,16 @@ pub(super) const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 /// More brokers than a quorum has use for, or somebody who looks for one.
 const VOTERS_MAX: usize = 16;
 
+/// Kafka's broker-only nodes have no controller listener. Their inter-broker port is this far above the port that Kafka
+/// would replicate on, so it is stable across restarts and differs between the brokers of one host.
+const BROKER_PORT_OFFSET: u16 = 100;
+
 /// Where a broker talks to others.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerSettings {
-    /// `interbroker.listen`, or else the controller listener.
+    /// `interbroker.listen`, or else the controller listener, or else the default port of a broker-only node.
     pub listen: Listener,
-    /// The address of the controller listener for other brokers, if that listener is used and the settings give one.
+    /// The address at which other nodes reach `listen`, if the settings give one.
     pub advertised: Option<Address>,
     /// `controller.quorum.voters`: brokers by id, and where each takes connections of others.
     pub voters: Vec<(NodeId, Address)>,
@@ -45,6 +50,10 @@ pub(super) struct PeerSources<'a> {
     pub(super) is_read_only: bool,
     pub(super) controller: Option<Listener>,
     pub(super) advertised_controller: Option<Listener>,
+    pub(super) roles: ProcessRoles,
+    /// The name of the client listener that Kafka would replicate on.
+    pub(super) inter_broker_name: Option<&'a str>,
+    pub(super) listeners: &'a [Listener],
     /// The advertised client listeners.
     pub(super) advertised: &'a [Listener],
     pub(super) security: &'a SecuritySettings,
@@ -80,6 +89,40 @@ impl PeerSources<'_> {
         (!list_items(self.bootstrap).all(is_own)).then_some((BOOTSTRAP, self.bootstrap))
     }
 
+    /// The name and value of a setting that makes this node part of a cluster.
+    fn requiring_cluster(&self) -> Option<(&'static str, &str)> {
+        if !self.roles.is_broker() {
+            return Some((ROLES, "controller"));
+        }
+        // A sole voter's settings do not name its broker-only nodes, but a secret shows that it expects them.
+        let is_voter = self.controller.is_some() && !(self.voters.is_empty() && self.bootstrap.is_empty());
+        self.naming_others().or((is_voter && self.has_secret).then_some((VOTERS, self.voters)))
+    }
+
+    /// On a broker-only node, the bound and advertised form of the listener that Kafka would replicate on.
+    fn replication_listener(&self) -> Option<(&Listener, &Listener)> {
+        let is_named =
+            |at: &Listener| self.inter_broker_name.is_some_and(|name| at.name.eq_ignore_ascii_case(name));
+        let index = self.listeners.iter().position(is_named).unwrap_or(0);
+        self.listeners.get(index).zip(self.advertised.get(index)).filter(|_| !self.roles.is_controller())
+    }
+
+    fn default_broker_port(&self) -> Option<Listener> {
+        let (bound, _) = self.replication_listener()?;
+        let port = if bound.port == 0 { 0 } else { bound.port.checked_add(BROKER_PORT_OFFSET)? };
+        let is_free = port == 0 || self.listeners.iter().all(|other| other.port != port);
+        is_free.then(|| Listener { port, ..bound.clone() })
+    }
+
+    /// The address of a broker-only node that listens on all interfaces. Unlike Kafka's, the controllers connect to it.
+    fn broker_address(&self, listen: &Listener, has_remote_quorum: bool) -> Option<Address> {
+        let (_, advertised) =
+            self.replication_listener().filter(|_| listen.host.is_empty() || listen.is_wildcard())?;
+        let is_usable = !(has_remote_quorum && (advertised.host.is_empty() || advertised.is_loopback()));
+        let host = if is_usable { advertised.host.as_str() } else { self.host_name };
+        (!host.is_empty() && listen.port > 0).then(|| Address { host: host.to_owned(), port: listen.port })
+    }
+
     /// A broker that joins the cluster bypasses every login and ACL, so its port must be protected at least as well.
     fn check_authentication(&self, listen: &Listener) -> Result<(), ConfigError> {
         let restricts_clients = self.security.authorizes
@@ -105,6 +148,7 @@ impl PeerSources<'_> {
                     format!("it names other nodes, and {reason}. To run standalone, remove the setting");
                 ConfigError::new(name, value, reason)
             }
+            None if self.listen.is_empty() => ConfigError::new(ROLES, "controller", reason),
             None => ConfigError::new(LISTEN, self.listen, reason),
         })
     }
@@ -135,16 +179,23 @@ fn parse_listen(value: &str) -> Result<Listener, ConfigError> {
 /// Returns `None` for a standalone broker. A setting that names other nodes is never ignored: each node would become a
 /// separate cluster.
 pub(super) fn parse(sources: &PeerSources<'_>) -> Result<Option<PeerSettings>, ConfigError> {
+    if sources.is_read_only && !sources.roles.is_broker() {
+        return Err(ConfigError::new(
+            "server.read_only",
+            "true",
+            "a dedicated controller has no records to serve",
+        ));
+    }
     let uses_controller = sources.listen.is_empty();
     let listen = if uses_controller {
         // A read-only broker cannot diverge from its cluster.
-        let Some((name, value)) = sources.naming_others().filter(|_| !sources.is_read_only) else {
+        let Some((name, value)) = sources.requiring_cluster().filter(|_| !sources.is_read_only) else {
             return Ok(None);
         };
-        sources.controller.clone().ok_or_else(|| {
+        sources.controller.clone().or_else(|| sources.default_broker_port()).ok_or_else(|| {
             let reason = format!(
-                "it names other nodes, but this broker has no port for them: set {LISTEN}=HOST:PORT and list the inter-broker \
-                 addresses of Ringlog brokers (there are no dedicated controllers), or remove the setting to run standalone"
+                "it requires a port for other nodes: set {LISTEN}=HOST:PORT, or add a listener that is named in \
+                 controller.listener.names. To run standalone, remove the setting"
             );
             ConfigError::new(name, value, reason)
         })?
@@ -159,6 +210,10 @@ pub(super) fn parse(sources: &PeerSources<'_>) -> Result<Option<PeerSettings>, C
     let is_bootstrap_voter = voters.is_empty() && !own.is_empty();
     let advertised = sources.advertised_controller.as_ref().and_then(|at| parse_address(&at.address()));
     let advertised = own.into_iter().next().or(advertised).filter(|_| uses_controller);
+    let mut quorum = voters.iter().map(|(_, address)| address).chain(&bootstrap);
+    let has_remote_quorum =
+        quorum.any(|at| Listener::parse(&at.to_string()).is_ok_and(|at| !at.is_loopback()));
+    let advertised = advertised.or_else(|| sources.broker_address(&listen, has_remote_quorum));
     Ok(Some(PeerSettings { listen, advertised, voters, bootstrap, is_bootstrap_voter }))
 }
 

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::maintenance::is_in_maintenance;
+use super::membership::{PARTITIONS_AT_ONCE, preferred_leader_changes};
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 use crate::base::NodeId;
-use crate::config::{AlterOp, ConfigError, broker, group_overrides, topic};
-use crate::metadata::{ConfigResource, MetadataRecord};
+use crate::config::{AlterOp, ConfigError, MAINTENANCE, broker, group_overrides, topic};
+use crate::metadata::{ConfigResource, Image, MetadataRecord};
 
 /// The resource whose configuration a client alters.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -36,6 +38,12 @@ pub enum Alteration {
 }
 
 impl Alteration {
+    /// Whether only the maintenance mode changes. Any broker accepts such a change, because its target may be down.
+    #[must_use]
+    pub fn is_maintenance_only(&self) -> bool {
+        matches!(self, Alteration::Incremental(_)) && self.names() == [MAINTENANCE]
+    }
+
     fn names(&self) -> Vec<&str> {
         match self {
             Alteration::Incremental(ops) => ops.iter().map(|(name, _)| name.as_str()).collect(),
@@ -94,7 +102,23 @@ pub fn alter_configs(
             Ok(())
         })
         .collect();
+    let restored = leaders_after_maintenance(cx.image, &records);
+    records.extend(restored);
     Decision { records, replies }
+}
+
+/// Returns leadership to the brokers whose maintenance mode `changes` end, without waiting for the periodic election.
+fn leaders_after_maintenance(before: &Image, changes: &[MetadataRecord]) -> Vec<MetadataRecord> {
+    if !before.brokers().any(|(node, _)| is_in_maintenance(before, node)) {
+        return Vec::new();
+    }
+    let mut after = before.clone();
+    for change in changes {
+        after.apply(change).expect("the change was derived from this image");
+    }
+    preferred_leader_changes(&after, |node| is_in_maintenance(before, node))
+        .take(PARTITIONS_AT_ONCE)
+        .collect()
 }
 
 fn alter_one(
@@ -117,6 +141,15 @@ fn alter_one(
             }
         },
         AlterTarget::Broker(node) if *node == cx.node() => ConfigResource::Broker(*node),
+        AlterTarget::Broker(node) if request.alteration.is_maintenance_only() => {
+            if cx.image.broker(*node).is_none() {
+                return Err(ControllerError::new(
+                    ControllerErrorKind::InvalidRequest,
+                    format!("there is no broker {}", node.0),
+                ));
+            }
+            ConfigResource::Broker(*node)
+        }
         AlterTarget::Broker(node) => {
             let message = format!(
                 "broker {} cannot alter broker {}; send the request to that broker",
@@ -136,6 +169,11 @@ fn alter_one(
             cx.settings.alter(old, &ops).map_err(broker_config_error)?
         }
     };
+    if resource == ConfigResource::AllBrokers && names.contains(&MAINTENANCE) && new.contains_key(MAINTENANCE)
+    {
+        let message = format!("{MAINTENANCE} cannot be a cluster-wide default; set it on one broker");
+        return Err(ControllerError::new(ControllerErrorKind::InvalidRequest, message));
+    }
     let set = |name, value| MetadataRecord::ConfigSet { resource, name, value };
     Ok(difference(old, &new, set, |name| MetadataRecord::ConfigRemoved { resource, name }))
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use super::names::check_topic_name;
-use super::replica_placer::ReplicaPlacer;
+use super::replica_placer::{ReplicaPlacer, TopicSpread};
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 use crate::base::{NodeId, PartitionKey, TopicId};
 use crate::config::topic;
@@ -197,10 +197,11 @@ impl CreateBatch<'_> {
         self.accepted_names.insert(folded(&request.name), request.name.clone());
         self.records.push(MetadataRecord::TopicCreated { id, name: request.name.clone() });
         let placed: BTreeMap<i32, &Vec<NodeId>> = request.assignments.iter().map(|(i, n)| (*i, n)).collect();
+        let mut spread = TopicSpread::default();
         for index in 0..size.partitions as i32 {
             let state = match placed.get(&index) {
                 Some(nodes) => self.placer.place_on((*nodes).clone()),
-                None => self.placer.place(size.replicas),
+                None => self.placer.place(&mut spread, size.replicas),
             };
             let key = PartitionKey { topic: id, index };
             self.records.push(MetadataRecord::PartitionCreated { key, state });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::replica_placer::ReplicaPlacer;
+use super::replica_placer::{ReplicaPlacer, TopicSpread};
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 use crate::base::{NodeId, PartitionKey};
 use crate::metadata::{MetadataRecord, PartitionState};
@@ -95,11 +95,13 @@ fn add_to_topic(
         }
     }
     placer.check(old, new, replicas)?;
+    let mut spread = TopicSpread::default();
+    topic.partitions.iter().for_each(|partition| spread.add(&partition.replicas));
     for slot in 0..new {
         let key = PartitionKey { topic: topic.id, index: (old + slot) as i32 };
         let state = match &request.assignments {
             Some(assignments) => placer.place_on(assignments[slot].clone()),
-            None => placer.place(replicas),
+            None => placer.place(&mut spread, replicas),
         };
         records.push(MetadataRecord::PartitionCreated { key, state });
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::maintenance::is_in_maintenance;
 use super::membership::change_record;
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision, PARTITIONS_PER_REQUEST_MAX};
 use crate::base::PartitionKey;
@@ -22,8 +23,12 @@ pub fn elect_preferred(cx: ControllerContext<'_>, requests: &[(Arc<str>, i32)]) 
                 "the preferred replica is already the leader",
             ));
         };
-        if !isr.contains(&preferred) || !cx.image.is_live(preferred) {
+        if !isr.contains(&preferred) || !cx.image.is_replica_online(preferred, old) {
             let message = format!("preferred leader {} is offline or not in the ISR", preferred.0);
+            return Err(ControllerError::new(ControllerErrorKind::PreferredLeaderNotAvailable, message));
+        }
+        if is_in_maintenance(cx.image, preferred) {
+            let message = format!("preferred leader {} is in maintenance mode", preferred.0);
             return Err(ControllerError::new(ControllerErrorKind::PreferredLeaderNotAvailable, message));
         }
         if leader.is_none() {

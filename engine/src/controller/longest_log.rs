@@ -8,6 +8,7 @@
 use std::cmp::Reverse;
 
 use super::eligible::demote;
+use super::maintenance::is_in_maintenance;
 use super::membership::{PARTITIONS_AT_ONCE, next_state};
 use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use crate::metadata::{Image, MetadataRecord, PartitionState};
@@ -58,8 +59,10 @@ pub struct ElectionInput<'a> {
 #[must_use]
 pub fn pending_elections(image: &Image, may_lead: impl Fn(NodeId) -> bool) -> Vec<PartitionKey> {
     let partitions = image.unled_topics().flat_map(|topic| topic.keyed());
-    let pending =
-        partitions.filter(|(_, state)| is_leaderless(image, state) && has_candidates(state, &may_lead));
+    let pending = partitions.filter(|(_, state)| {
+        is_leaderless(image, state)
+            && has_candidates(state, |node| may_lead(node) && !image.is_directory_offline(node, state))
+    });
     pending.map(|(key, _)| key).take(PARTITIONS_AT_ONCE).collect()
 }
 
@@ -87,7 +90,8 @@ pub fn elect_longest_log(
     let old = image.partition(key).filter(|old| is_leaderless(image, old))?;
     // A replica with older metadata may still follow the previous leader, or be unaware of an unclean election.
     let report = |node| (input.report)(node).filter(|report| report.leader_epoch >= old.leader_epoch);
-    let is_available = |node| (input.may_lead)(node) && report(node).is_some();
+    let has_directory = |node| !image.is_directory_offline(node, old);
+    let is_available = |node| (input.may_lead)(node) && has_directory(node) && report(node).is_some();
     let mut reports: Vec<_> = old.replicas.iter().filter_map(|&node| Some((node, report(node)?))).collect();
     // An out-of-sync log may still hold a history that an unclean election abandoned.
     reports.retain(|(node, log)| is_candidate(old, *node) || Some(log.last_epoch) >= old.unclean_epoch);
@@ -109,12 +113,15 @@ pub fn elect_longest_log(
     let is_certain = 2 * trusted > old.replicas.len() || old.leader.is_some();
     // If the candidates may be incomplete, an out-of-sync replica may be the only one with some committed records.
     let awaits_all = trusted == 0 || !short.is_empty();
-    let is_awaited =
-        |node| (input.is_connected)(node) || !is_certain && (is_candidate(&known, node) || awaits_all);
+    let is_awaited = |node| {
+        (input.is_connected)(node) && has_directory(node)
+            || !is_certain && (is_candidate(&known, node) || awaits_all)
+    };
     if !input.is_overdue && old.replicas.iter().any(|&node| !is_available(node) && is_awaited(node)) {
         return None;
     }
 
+    complete.sort_by_key(|(node, _)| is_in_maintenance(image, *node));
     let (leader, log) = choose(&known, &complete, trusted > 0)?;
     // The others rejoin the ISR once the leader has checked their logs.
     let in_sync = complete.iter().filter(|(node, other)| {
@@ -128,7 +135,7 @@ fn is_candidate(state: &PartitionState, node: NodeId) -> bool {
     state.is_eligible(node) || state.last_known_elr.contains(&node)
 }
 
-/// The best of `logs`, which are in assignment order. Another replica replaces the best candidate only if every
+/// The best of `logs`, or the first of equal ones. Another replica replaces the best candidate only if every
 /// candidate may have lost records and that replica's log contains the candidate's. `has_trusted` says whether some
 /// candidate is known to have every committed record.
 fn choose(

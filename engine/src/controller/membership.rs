@@ -7,7 +7,7 @@
 //! - When a broker returns with a new data directory, it leaves every ISR and ELR. A partition for which it had the
 //!   only complete log needs an unclean election. A partition with no other replica restarts empty.
 //! - When a broker registers, it leads the partitions of which it is the only replica.
-//! - When a broker's disk is slow, leadership moves to a healthy ISR member, if there is one.
+//! - When a broker's disk is slow or it is in maintenance mode, leadership moves to a healthy ISR member, if there is one.
 //! - When a preferred leader is back in the ISR and has been stable for a while, it regains leadership gradually.
 //!
 //! While a partition has a leader, no ISR member has restarted since its log was last checked, so any of them can take
@@ -19,12 +19,16 @@
 use uuid::Uuid;
 
 use super::eligible::{demote, exclude};
+use super::has_replicas;
+use super::maintenance::is_in_maintenance;
+use super::successors::Successors;
 use crate::base::{Bug, LeaderEpoch, NodeId, PartitionKey, planted};
 use crate::io::Address;
 use crate::metadata::{Broker, BrokerSession, Image, MetadataRecord, PartitionState};
 
-/// The maximum number of partition changes per batch. Each takes about 100 bytes, and a metadata append holds 4 MiB.
-pub(super) const PARTITIONS_AT_ONCE: usize = 20_000;
+/// The maximum number of partition changes per batch. Each takes up to 72 bytes plus 36 per replica, and a metadata
+/// append holds 4 MiB.
+pub(super) const PARTITIONS_AT_ONCE: usize = 10_000;
 
 /// The registration of one incarnation of a broker, that is, one run of its process.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,6 +50,8 @@ pub struct BrokerRegistration {
 
 /// The next batch of records needed to register a broker incarnation, or none once it is registered. `may_lack` returns
 /// whether the broker may have lost records of a partition even though it kept its data directory.
+///
+/// A dedicated controller gets no records while replicas are assigned to its ID.
 #[must_use]
 pub fn register_records(
     image: &Image,
@@ -57,6 +63,7 @@ pub fn register_records(
     let is_known = image.broker(*node) == Some(broker) && image.address(*node) == Some(address);
     match image.session(*node) {
         Some(current) if current == session && is_known => return Vec::new(),
+        _ if broker.is_dedicated_controller() && has_replicas(image, *node) => return Vec::new(),
         Some(before) if before.incarnation != session.incarnation => {
             let is_disk_replaced = before.directory != session.directory && !planted(Bug::IgnoreReplacedDisk);
             let ended = fence_previous_incarnation(
@@ -86,7 +93,12 @@ pub fn register_records(
         records.push(MetadataRecord::BrokerAddress { node: *node, address: address.clone() });
     }
     let is_trusted = |old: &PartitionState| old.replicas.len() == 1 || planted(Bug::TrustRestartedReplica);
-    let waits = |old: &PartitionState| old.leader.is_none() && old.isr.contains(node) && is_trusted(old);
+    let waits = |old: &PartitionState| {
+        old.leader.is_none()
+            && old.isr.contains(node)
+            && is_trusted(old)
+            && !image.is_directory_offline(*node, old)
+    };
     let led = partitions(image).filter(|(_, old)| waits(old)).take(PARTITIONS_AT_ONCE);
     records.extend(led.map(|(key, old)| change_record(key, old, old.isr.clone(), Some(*node))));
     if records.len() < PARTITIONS_AT_ONCE {
@@ -104,8 +116,9 @@ fn fence_previous_incarnation(
     may_lack: impl Fn(PartitionKey) -> bool,
     is_reachable: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
+    let mut successors = Successors::default();
     let moved = partitions(image).filter(|(_, old)| old.is_eligible(node)).filter_map(|(key, old)| {
-        let mut state = state_after_restart(image, old, node, &is_reachable);
+        let mut state = state_after_restart(image, old, node, &is_reachable, &mut successors);
         if may_lack(key) {
             demote(image, &mut state, node);
         }
@@ -126,11 +139,12 @@ fn state_after_restart(
     old: &PartitionState,
     node: NodeId,
     is_reachable: impl Fn(NodeId) -> bool,
+    successors: &mut Successors,
 ) -> PartitionState {
     if !old.isr.contains(&node) {
         return next_state(old, old.isr.clone(), old.leader);
     }
-    let Some(next) = successor(image, old, node, is_reachable) else {
+    let Some(next) = successor(image, old, node, is_reachable, successors) else {
         // Leaving the ISR would make the partition depend on brokers that may never return.
         return next_state(old, old.isr.clone(), None);
     };
@@ -144,11 +158,17 @@ fn successor(
     old: &PartitionState,
     node: NodeId,
     is_reachable: impl Fn(NodeId) -> bool,
+    successors: &mut Successors,
 ) -> Option<NodeId> {
     let is_in_sync = |other: &NodeId| old.isr.contains(other) || planted(Bug::LeadOutOfSync);
-    let may_lead =
-        |other: &NodeId| *other != node && is_in_sync(other) && image.is_live(*other) && is_reachable(*other);
-    old.leader.and_then(|_| old.replicas.iter().copied().find(may_lead))
+    let may_lead = |other: &NodeId| {
+        *other != node && is_in_sync(other) && image.is_replica_online(*other, old) && is_reachable(*other)
+    };
+    if old.leader? == node {
+        successors.choose(image, old, |other| may_lead(&other))
+    } else {
+        old.replicas.iter().copied().find(may_lead)
+    }
 }
 
 fn if_changed(key: PartitionKey, old: &PartitionState, state: PartitionState) -> Option<MetadataRecord> {
@@ -181,8 +201,9 @@ pub fn fence_records(
     let Some(session) = image.session(node).filter(|s| s.incarnation == incarnation && !s.is_fenced) else {
         return Vec::new();
     };
+    let mut successors = Successors::default();
     let moved = partitions(image).filter_map(|(key, old)| {
-        let next = successor(image, old, node, &is_reachable);
+        let next = successor(image, old, node, &is_reachable, &mut successors);
         let stays = next.is_none();
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&other| stays || other != node).collect();
         let leader = if old.leader == Some(node) { next } else { old.leader };
@@ -207,11 +228,13 @@ pub fn unwritable_leader_records(
     unwritable: &[PartitionKey],
     is_reachable: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
+    let mut successors = Successors::default();
     let changes = unwritable.iter().filter_map(|&key| {
         let old = image.partition(key).filter(|old| old.leader == Some(leader))?;
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&node| node != leader).collect();
-        let may_lead = |node: &NodeId| isr.contains(node) && image.is_live(*node) && is_reachable(*node);
-        let next = old.replicas.iter().copied().find(may_lead)?;
+        let may_lead =
+            |node: &NodeId| isr.contains(node) && image.is_replica_online(*node, old) && is_reachable(*node);
+        let next = successors.choose(image, old, |node| may_lead(&node))?;
         Some(change_record(key, old, isr, Some(next)))
     });
     changes.take(PARTITIONS_AT_ONCE).collect()
@@ -232,18 +255,24 @@ fn fencing_batch(
     records
 }
 
-/// The next batch of records that move leadership from `node`, whose disk is slow, to ISR members that `may_lead`.
+/// The next batch of records that move leadership from `node`, which stays in the ISR, to ISR members that `may_lead`.
 #[must_use]
-pub fn slow_leader_records(
+pub fn handover_records(
     image: &Image,
     node: NodeId,
     may_lead: impl Fn(NodeId) -> bool,
 ) -> Vec<MetadataRecord> {
-    // Stop scanning early, because this runs ten times per second for as long as the disk is slow.
+    // Stop scanning early, because the active controller calls this several times per second.
     let led = partitions(image).filter(|(_, old)| old.leader == Some(node)).take(image.led_by(node));
+    let mut successors = Successors::default();
     let moved = led.filter_map(|(key, old)| {
-        let is_candidate = |other: &NodeId| *other != node && image.is_live(*other) && may_lead(*other);
-        let next = old.replicas.iter().copied().filter(|other| old.isr.contains(other)).find(is_candidate)?;
+        let is_candidate = |other| {
+            other != node
+                && old.isr.contains(&other)
+                && image.is_replica_healthy(other, old)
+                && may_lead(other)
+        };
+        let next = successors.choose(image, old, is_candidate)?;
         Some(change_record(key, old, old.isr.clone(), Some(next)))
     });
     moved.take(PARTITIONS_AT_ONCE).collect()
@@ -254,13 +283,23 @@ pub fn slow_leader_records(
 #[must_use]
 pub fn preferred_leader_records(image: &Image, is_stable: impl Fn(NodeId) -> bool) -> Vec<MetadataRecord> {
     const PARTITIONS_AT_ONCE: usize = 100;
-    let preferred = image.unsettled_topics().flat_map(|topic| topic.keyed()).filter_map(|(key, old)| {
+    preferred_leader_changes(image, is_stable).take(PARTITIONS_AT_ONCE).collect()
+}
+
+/// The changes that return leadership to the `selected` brokers, where they are preferred and able to lead.
+pub(super) fn preferred_leader_changes(
+    image: &Image,
+    selected: impl Fn(NodeId) -> bool,
+) -> impl Iterator<Item = MetadataRecord> {
+    image.unsettled_topics().flat_map(|topic| topic.keyed()).filter_map(move |(key, old)| {
         let first = old.replicas.first().copied()?;
-        let may_lead =
-            old.leader? != first && old.isr.contains(&first) && image.is_live(first) && is_stable(first);
+        let may_lead = old.leader? != first
+            && old.isr.contains(&first)
+            && image.is_replica_healthy(first, old)
+            && selected(first)
+            && !is_in_maintenance(image, first);
         may_lead.then(|| change_record(key, old, old.isr.clone(), Some(first)))
-    });
-    preferred.take(PARTITIONS_AT_ONCE).collect()
+    })
 }
 
 fn partitions(image: &Image) -> impl Iterator<Item = (PartitionKey, &PartitionState)> {

@@ -8,10 +8,12 @@
 //! |---|---|
 //! | `create`, `create_partitions`, `delete`, `names`, `configs` | topics and dynamic configuration |
 //! | `replica_placer`, `placement`, `move_to_core` | assignment of partitions to brokers and cores |
+//! | `directory_placer`, `directories` | assignment of replicas to log directories, and directory failures |
 //! | `reassign`, `balance` | partition reassignments and rebalance plans |
 //! | `start`, `membership`, `unregister` | broker registration, fencing and removal |
 //! | `isr`, `eligible` | the ISR and the eligible leader replicas (ELR) |
-//! | `elect`, `longest_log`, `unclean` | partition leader elections |
+//! | `elect`, `successors`, `longest_log`, `unclean` | partition leader elections |
+//! | `maintenance` | brokers that avoid leadership |
 //! | `data_loss`, `quarantine`, `rebuild` | replicas that are incomplete or corrupt |
 //! | `voters`, `lost_quorum`, `version` | the voter set, quorum recovery and the metadata version |
 //!
@@ -26,11 +28,14 @@ mod create;
 mod create_partitions;
 mod data_loss;
 mod delete;
+mod directories;
+mod directory_placer;
 mod elect;
 mod eligible;
 mod isr;
 mod longest_log;
 mod lost_quorum;
+mod maintenance;
 mod membership;
 mod move_to_core;
 mod names;
@@ -40,6 +45,7 @@ mod reassign;
 mod rebuild;
 mod replica_placer;
 mod start;
+mod successors;
 #[cfg(test)]
 mod tests;
 mod unclean;
@@ -52,6 +58,8 @@ pub use create::{CreateTopic, CreatedTopic, create_topics};
 pub use create_partitions::{NewPartitions, add_partitions};
 pub use data_loss::{accept_loss_record, demote_elr_record, resign_record};
 pub use delete::{DeleteTopic, DeletedTopic, delete_topics, split_duplicates};
+pub use directories::{DirectoryReport, directory_records, move_to_directory};
+pub use directory_placer::assign_directories;
 pub use elect::elect_preferred;
 pub use eligible::prune_elr;
 pub use isr::{IsrChange, isr_records};
@@ -59,9 +67,10 @@ pub use longest_log::{ElectionInput, LogReport, elect_longest_log, pending_elect
 pub use lost_quorum::{
     QuorumRecovery, RecoveryRefused, is_quorum_recovery, plan_quorum_recovery, read_only_image,
 };
+pub use maintenance::is_in_maintenance;
 pub use membership::{
-    BrokerRegistration, completes_fencing, fence_records, preferred_leader_records, register_records,
-    slow_leader_records, unwritable_leader_records,
+    BrokerRegistration, completes_fencing, fence_records, handover_records, preferred_leader_records,
+    register_records, unwritable_leader_records,
 };
 pub use move_to_core::move_to_core;
 pub use names::{TOPIC_NAME_BYTES_MAX, check_topic_name};
@@ -79,7 +88,7 @@ pub use voters::{VoterReadiness, next_voters};
 
 use crate::base::{NodeId, ProducerId};
 use crate::config::{BrokerSettings, ConfigError};
-use crate::metadata::{ConfigResource, Image, MetadataRecord};
+use crate::metadata::{BrokerDirectory, ConfigResource, DirectoryHealth, Image, MetadataRecord};
 
 /// The maximum number of partitions in a topic.
 pub const PARTITIONS_PER_TOPIC_MAX: usize = 10_000;
@@ -90,7 +99,7 @@ pub const PARTITIONS_PER_REQUEST_MAX: usize = 20_000;
 /// The maximum number of partitions per core. Even an idle partition uses memory, file descriptors and disk space.
 pub const PARTITIONS_PER_CORE_MAX: usize = 20_000;
 
-/// The setting that keeps new replicas off a broker. A broker has one log directory, so any non-empty value cordons it.
+/// The setting that keeps new replicas out of log directories.
 const CORDONED: &str = "cordoned.log.dirs";
 
 /// The number of producer IDs allocated to a broker at a time.
@@ -114,9 +123,9 @@ impl ControllerContext<'_> {
 
     /// The unfenced brokers, sorted by ID. This broker is also included if it has no session, as when it is standalone.
     fn live_brokers(&self) -> Vec<NodeId> {
-        let mut live: Vec<NodeId> =
-            self.image.brokers().map(|(node, _)| node).filter(|&node| self.image.is_live(node)).collect();
+        let mut live: Vec<NodeId> = live_brokers(self.image).collect();
         if self.image.session(self.node()).is_none()
+            && self.settings.roles.is_broker()
             && let Err(at) = live.binary_search(&self.node())
         {
             live.insert(at, self.node());
@@ -137,12 +146,47 @@ impl ControllerContext<'_> {
     }
 }
 
+/// The unfenced nodes that can host replicas, sorted by ID. Dedicated controllers are left out.
+pub fn live_brokers(image: &Image) -> impl Iterator<Item = NodeId> {
+    let live =
+        image.brokers().filter(|(node, broker)| image.is_live(*node) && !broker.is_dedicated_controller());
+    live.map(|(node, _)| node)
+}
+
+/// Whether any replica is assigned to a node.
+#[must_use]
+pub fn has_replicas(image: &Image, node: NodeId) -> bool {
+    image.topics().flat_map(|topic| &topic.partitions).any(|partition| partition.replicas.contains(&node))
+}
+
 /// Whether a broker is excluded from automatic replica placement (KIP-1066). Manual assignments may still use it.
 #[must_use]
 pub fn is_cordoned(image: &Image, node: NodeId) -> bool {
+    let is_unusable = |directory: &BrokerDirectory| {
+        directory.is_metadata_only
+            || directory.health == DirectoryHealth::Offline
+            || is_directory_cordoned(image, node, &directory.path)
+    };
+    match image.directories(node) {
+        [] => cordoned_paths(image, node).is_some(),
+        directories => directories.iter().all(is_unusable),
+    }
+}
+
+/// Whether the log directory at `path` is cordoned. On a broker with one directory, any non-empty value cordons it.
+#[must_use]
+pub fn is_directory_cordoned(image: &Image, node: NodeId, path: &str) -> bool {
+    let names_it = |item: &str| item == "*" || item.trim_end_matches('/') == path.trim_end_matches('/');
+    cordoned_paths(image, node).is_some_and(|paths| {
+        image.directories(node).is_empty() || paths.split(',').map(str::trim).any(names_it)
+    })
+}
+
+fn cordoned_paths(image: &Image, node: NodeId) -> Option<&String> {
     let set = |resource| image.configs(resource)?.get(CORDONED);
-    let value = set(ConfigResource::Broker(node)).or_else(|| set(ConfigResource::AllBrokers));
-    value.is_some_and(|directories| !directories.is_empty())
+    set(ConfigResource::Broker(node))
+        .or_else(|| set(ConfigResource::AllBrokers))
+        .filter(|paths| !paths.is_empty())
 }
 
 /// The controller's result for a request: metadata records to commit, and a response for each item.

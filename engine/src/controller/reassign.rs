@@ -15,9 +15,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::maintenance::is_in_maintenance;
 use super::{
     ControllerContext, ControllerError, ControllerErrorKind, Decision, PARTITIONS_PER_CORE_MAX,
-    PARTITIONS_PER_REQUEST_MAX, is_cordoned,
+    PARTITIONS_PER_REQUEST_MAX, is_cordoned, live_brokers,
 };
 use crate::base::{Bug, CoreId, LeaderEpoch, NodeId, PartitionKey, planted};
 use crate::config::topic;
@@ -103,8 +104,7 @@ pub fn complete_reassignments(cx: ControllerContext<'_>) -> Vec<MetadataRecord> 
 #[must_use]
 pub fn raise_replication(cx: ControllerContext<'_>, topic: &str, wanted: i16) -> Option<MetadataRecord> {
     let topic = cx.image.topic(topic)?;
-    let is_usable = |node: &NodeId| cx.image.is_live(*node) && !is_cordoned(cx.image, *node);
-    let live: Vec<NodeId> = cx.image.brokers().map(|(node, _)| node).filter(is_usable).collect();
+    let live: Vec<NodeId> = live_brokers(cx.image).filter(|node| !is_cordoned(cx.image, *node)).collect();
     let factor = live.len().min(usize::try_from(wanted).unwrap_or(1));
     let needs_replicas =
         |state: &PartitionState| state.reassignment.is_none() && state.replicas.len() < factor;
@@ -162,8 +162,11 @@ fn check(
         return refuse("the list of replicas is empty".to_owned());
     }
     for (at, node) in wanted.iter().enumerate() {
-        if image.broker(*node).is_none() {
+        let Some(broker) = image.broker(*node) else {
             return refuse(format!("there is no broker {}", node.0));
+        };
+        if broker.is_dedicated_controller() {
+            return refuse(format!("node {} is a dedicated controller and cannot host replicas", node.0));
         }
         // This quadratic scan is bounded by the cluster size, because all earlier items are distinct, known brokers.
         if wanted[..at].contains(node) {
@@ -253,9 +256,10 @@ fn with_replicas(
         return Err(ControllerError::new(ControllerErrorKind::InvalidReplicaAssignment, message));
     }
     // A leaderless partition needs an election that compares logs.
-    let may_lead = |node: &NodeId| old.leader.is_some() && image.is_live(*node);
+    let may_lead = |node: &NodeId| old.leader.is_some() && image.is_replica_online(*node, old);
     let leader = old.leader.filter(|leader| isr.contains(leader) || planted(Bug::LeadRemoved));
-    let leader = leader.or_else(|| isr.iter().copied().find(may_lead));
+    let leader = leader
+        .or_else(|| isr.iter().copied().filter(may_lead).min_by_key(|node| is_in_maintenance(image, *node)));
     // An added broker may have been in the ISR before. A new leader epoch invalidates ISR changes from that time.
     let is_new = leader != old.leader || !replicas.iter().all(|node| old.replicas.contains(node));
     let leader_epoch = LeaderEpoch(old.leader_epoch.0 + i32::from(is_new));
@@ -270,7 +274,7 @@ fn try_complete(image: &Image, old: &PartitionState, min_isr: usize) -> Option<P
         return with_replicas(image, &old, to.clone(), None).ok();
     }
     let is_in_sync = |node: &NodeId| old.isr.contains(node);
-    let waits_for = |node: &&NodeId| !from.contains(node) || image.is_live(**node);
+    let waits_for = |node: &&NodeId| !from.contains(node) || image.is_replica_online(**node, old);
     let in_sync = to.iter().filter(|node| is_in_sync(node)).count();
     if !to.iter().filter(waits_for).all(is_in_sync) || in_sync < min_isr.min(to.len()) {
         return None;

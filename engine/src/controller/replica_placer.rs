@@ -1,19 +1,25 @@
 //! Capacity checks and replica placement for new partitions, shared by CreateTopics and CreatePartitions.
 //!
-//! - The first replica goes to the live broker that is the preferred leader of the fewest partitions.
-//! - Each further replica goes to the rack with the fewest replicas of the partition, and there to the live broker with
-//!   the fewest replicas overall.
+//! - The first replica goes to the live broker that is the preferred leader of the fewest partitions of the topic, and
+//!   among those, of the cluster.
+//! - Each further replica goes to the rack with the fewest replicas of the partition. Within that constraint, each
+//!   leader cycles through the other brokers, so that all of them take over some of its partitions if it fails.
 //! - All replicas use the same core number, modulo each broker's core count. The number chosen is the one on which
 //!   those brokers have the fewest replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::maintenance::is_in_maintenance;
 use super::{
     ControllerContext, ControllerError, ControllerErrorKind, PARTITIONS_PER_CORE_MAX,
     PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, is_cordoned,
 };
 use crate::base::{CoreId, NodeId};
 use crate::metadata::PartitionState;
+
+/// A broker is passed over once it has more than this many follower replicas above the least loaded candidate. Smaller
+/// differences occur within one rotation, and reacting to them would pair the same brokers repeatedly.
+const FOLLOWER_SKEW_MAX: usize = 2;
 
 /// The load and placement constraints of a live broker.
 struct BrokerLoad {
@@ -24,11 +30,37 @@ struct BrokerLoad {
     rack: Option<String>,
     /// Whether the broker receives replicas only through manual assignment.
     is_cordoned: bool,
+    is_in_maintenance: bool,
 }
 
 impl BrokerLoad {
     fn replicas(&self) -> usize {
         self.cores.iter().sum()
+    }
+}
+
+/// How often each broker appears at each position in the replica lists of one topic.
+#[derive(Default)]
+pub(super) struct TopicSpread {
+    by_position: BTreeMap<(usize, NodeId), usize>,
+    /// The same counts for each preferred leader.
+    by_leader: BTreeMap<(NodeId, usize, NodeId), usize>,
+}
+
+impl TopicSpread {
+    pub(super) fn add(&mut self, replicas: &[NodeId]) {
+        for (position, &node) in replicas.iter().enumerate() {
+            *self.by_position.entry((position, node)).or_default() += 1;
+            *self.by_leader.entry((replicas[0], position, node)).or_default() += 1;
+        }
+    }
+
+    fn count(&self, position: usize, node: NodeId) -> usize {
+        self.by_position.get(&(position, node)).copied().unwrap_or(0)
+    }
+
+    fn count_under(&self, leader: NodeId, position: usize, node: NodeId) -> usize {
+        self.by_leader.get(&(leader, position, node)).copied().unwrap_or(0)
     }
 }
 
@@ -50,7 +82,13 @@ impl ReplicaPlacer {
             let is_cordoned = is_cordoned(cx.image, node);
             (
                 node,
-                BrokerLoad { preferred_leaders: 0, cores: vec![0; cores_of(node).into()], rack, is_cordoned },
+                BrokerLoad {
+                    preferred_leaders: 0,
+                    cores: vec![0; cores_of(node).into()],
+                    rack,
+                    is_cordoned,
+                    is_in_maintenance: is_in_maintenance(cx.image, node),
+                },
             )
         };
         let mut live: BTreeMap<NodeId, BrokerLoad> = cx.live_brokers().into_iter().map(load).collect();
@@ -123,27 +161,44 @@ impl ReplicaPlacer {
         Err(ControllerError::new(ControllerErrorKind::InvalidReplicaAssignment, message))
     }
 
-    /// Places a new partition with `replicas` replicas on the least loaded brokers.
-    pub(super) fn place(&mut self, replicas: usize) -> PartitionState {
-        let free = self.live.iter().filter(|(_, load)| !load.is_cordoned);
-        let mut remaining: Vec<(NodeId, &BrokerLoad)> = free.map(|(node, load)| (*node, load)).collect();
-        let leads = |(_, load): &(NodeId, &BrokerLoad)| (load.preferred_leaders, load.replicas());
-        let first =
-            (0..remaining.len()).min_by_key(|&at| leads(&remaining[at])).expect("enough brokers are live");
-        let mut chosen = vec![remaining.remove(first)];
+    /// Places a new partition with `replicas` replicas, and adds it to the spread of its `topic`.
+    pub(super) fn place(&mut self, topic: &mut TopicSpread, replicas: usize) -> PartitionState {
+        let open = self.live.iter().filter(|(_, load)| !load.is_cordoned);
+        let leader = open.min_by_key(|(node, load)| (topic.count(0, **node), load.preferred_leaders));
+        let mut chosen = vec![*leader.expect("enough brokers are live").0];
         while chosen.len() < replicas {
-            let in_rack =
-                |load: &BrokerLoad| chosen.iter().filter(|(_, other)| other.rack == load.rack).count();
-            let rank = |(_, load): &(NodeId, &BrokerLoad)| (in_rack(load), load.replicas());
-            let next =
-                (0..remaining.len()).min_by_key(|&at| rank(&remaining[at])).expect("enough brokers are live");
-            chosen.push(remaining.remove(next));
+            chosen.push(self.next_follower(topic, &chosen).expect("enough brokers are live"));
         }
-        let nodes = chosen.into_iter().map(|(node, _)| node).collect();
-        self.place_on(nodes)
+        topic.add(&chosen);
+        self.place_on(chosen)
     }
 
-    /// Places a new partition on the given brokers and chooses its core. The first broker becomes the leader.
+    fn next_follower(&self, topic: &TopicSpread, chosen: &[NodeId]) -> Option<NodeId> {
+        let (leader, position) = (chosen[0], chosen.len());
+        let racks: Vec<_> = chosen.iter().map(|node| &self.live[node].rack).collect();
+        let in_rack = |load: &BrokerLoad| racks.iter().filter(|rack| ***rack == load.rack).count();
+        let after_leader = self.live.range(leader..).chain(self.live.range(..leader));
+        let open = after_leader.filter(|(node, load)| !load.is_cordoned && !chosen.contains(node));
+        let mut candidates: Vec<(NodeId, usize)> = open.map(|(node, load)| (*node, in_rack(load))).collect();
+        let fewest = candidates.iter().map(|(_, in_rack)| *in_rack).min()?;
+        candidates.retain(|(_, in_rack)| *in_rack == fewest);
+        // The rotation continues across topics, which spreads the followers of small topics too.
+        let rotation = self.live[&leader].preferred_leaders % candidates.len();
+        candidates.rotate_left(rotation);
+        let nodes = candidates.into_iter().map(|(node, _)| node);
+        let followers = |node| self.live[&node].replicas().saturating_sub(self.live[&node].preferred_leaders);
+        let tolerated = nodes.clone().map(followers).min()? + FOLLOWER_SKEW_MAX;
+        nodes.min_by_key(|&node| {
+            (
+                topic.count_under(leader, position, node),
+                topic.count(position, node),
+                followers(node).max(tolerated),
+            )
+        })
+    }
+
+    /// Places a new partition on the given brokers and chooses its core. The first broker that is not in
+    /// maintenance mode becomes the leader.
     pub(super) fn place_on(&mut self, replicas: Vec<NodeId>) -> PartitionState {
         let replicas_on = |core: usize| -> usize {
             let on = replicas.iter().filter_map(|node| self.live.get(node));
@@ -159,6 +214,10 @@ impl ReplicaPlacer {
             load.cores[core % cores] += 1;
         }
         self.added += 1;
-        PartitionState::new(replicas, CoreId(core as u16))
+        let leader = replicas
+            .iter()
+            .copied()
+            .min_by_key(|node| self.live.get(node).map(|load| load.is_in_maintenance));
+        PartitionState { leader, ..PartitionState::new(replicas, CoreId(core as u16)) }
     }
 }

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::ControllerContext;
 use super::placement::CorePlacement;
+use super::version::upgrade_record;
 use crate::base::{CoreId, LeaderEpoch, PartitionKey};
 use crate::config::topic;
 use crate::metadata::{Broker, MetadataRecord, Partition, PartitionState, Topic};
@@ -31,12 +32,14 @@ pub struct BrokerStart {
 #[must_use]
 pub fn start_records(cx: ControllerContext<'_>, start: &BrokerStart) -> Vec<MetadataRecord> {
     let node = cx.node();
-    let mut records = Vec::new();
+    let mut records = Vec::from_iter(crate::metadata::cluster_name::initial_record(cx.image, cx.settings));
     if cx.image.cluster().is_none() {
         records.push(MetadataRecord::ClusterCreated { cluster: start.cluster });
     }
     if cx.image.broker(node) != Some(&start.broker) {
-        records.push(MetadataRecord::BrokerRegistered { node, broker: start.broker.clone() });
+        let registered = MetadataRecord::BrokerRegistered { node, broker: start.broker.clone() };
+        records.extend(upgrade_record(cx.image, registered.level()));
+        records.push(registered);
     }
     let mut placement = CorePlacement::new(cx.image, cx.cores);
     // Move the partitions of removed cores first, because they may be enough to fill any empty cores.

@@ -2,6 +2,7 @@
 
 use super::{CORDONED, ControllerError, ControllerErrorKind};
 use crate::base::NodeId;
+use crate::config::MAINTENANCE;
 use crate::metadata::{ConfigResource, Image, MetadataRecord};
 
 /// The records that unregister a broker. `voters` lists the current metadata voters. If the broker is among them,
@@ -41,9 +42,14 @@ pub fn unregister(
         let message = format!("cannot unregister broker {id}: it is the only metadata voter");
         return refuse(ControllerErrorKind::InvalidRequest, message);
     }
-    // Remove the cordon, so that a future broker with this ID receives replicas.
+    // A future broker with this ID must receive replicas and leaderships.
     let resource = ConfigResource::Broker(node);
-    let is_cordoned = image.configs(resource).is_some_and(|set| set.contains_key(CORDONED));
-    let uncordon = is_cordoned.then(|| MetadataRecord::ConfigRemoved { resource, name: CORDONED.to_owned() });
-    Ok(uncordon.into_iter().chain([MetadataRecord::BrokerUnregistered { node }]).collect())
+    let is_set = |name: &&str| image.configs(resource).is_some_and(|set| set.contains_key(*name));
+    let remove = |name: &str| MetadataRecord::ConfigRemoved { resource, name: name.to_owned() };
+    Ok([CORDONED, MAINTENANCE]
+        .into_iter()
+        .filter(is_set)
+        .map(remove)
+        .chain([MetadataRecord::BrokerUnregistered { node }])
+        .collect())
 }

@@ -5,10 +5,10 @@
 //! broker to be reachable and to support the new version.
 
 use crate::base::NodeId;
-use crate::metadata::{ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord};
+use crate::metadata::{DIRECTORIES_LEVEL, ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord};
 
 /// The latest metadata version that this build reads.
-pub const METADATA_VERSION_MAX: u8 = ELR_LEVEL;
+pub const METADATA_VERSION_MAX: u8 = DIRECTORIES_LEVEL;
 
 /// The cluster's metadata version.
 #[must_use]
@@ -50,11 +50,14 @@ pub fn required_upgrade(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::Broker;
+    use crate::metadata::{Broker, Endpoint};
 
     #[test]
     fn a_new_record_type_needs_support_from_every_broker_until_the_version_is_raised() {
-        let broker = Broker { rack: None, endpoints: Vec::new() };
+        let broker = Broker {
+            rack: None,
+            endpoints: vec![Endpoint { name: "PLAINTEXT".into(), host: "broker".into(), port: 9092 }],
+        };
         let old = [MetadataRecord::BrokerRegistered { node: NodeId(2), broker }];
         let new = [MetadataRecord::TokenRemoved { id: "t".to_owned() }];
         let mut image = Image::default();

@@ -46,18 +46,19 @@ pub fn next_voters(
             _ => replaceable.push(*voter),
         }
     }
-    let live = image.brokers().filter(|(node, _)| image.is_live(*node)).count();
-    let grows = live >= VOTERS_WANTED && !planted(Bug::KeepOneVoter);
-    let mut count = if grows { voters.len().max(VOTERS_WANTED) } else { voters.len() };
     let may_vote =
         |node| voters.iter().any(|voter| voter.node == node) || readiness(node) != VoterReadiness::Disabled;
+    let live = image.brokers().filter(|(node, _)| image.is_live(*node) && may_vote(*node)).count();
+    let grows = live >= VOTERS_WANTED && !planted(Bug::KeepOneVoter);
+    let mut count = if grows { voters.len().max(VOTERS_WANTED) } else { voters.len() };
     let remaining = image.brokers().filter(|(node, _)| may_vote(*node)).count().max(1);
     if has_left && count > remaining {
         count = if remaining.is_multiple_of(2) { remaining - 1 } else { remaining };
     }
     let has = |next: &[ReplicaKey], node| next.iter().any(|voter| voter.node == node);
     let preferred = replaceable.iter().map(|voter| voter.node);
-    for node in preferred.chain(image.brokers().map(|(node, _)| node)) {
+    let dedicated = image.brokers().filter(|(_, broker)| broker.is_dedicated_controller());
+    for node in preferred.chain(dedicated.chain(image.brokers()).map(|(node, _)| node)) {
         if next.len() < count
             && !has(&next, node)
             && image.is_live(node)

@@ -22,6 +22,14 @@ pub struct Broker {
     pub endpoints: Vec<Endpoint>,
 }
 
+impl Broker {
+    /// Whether the node runs with `process.roles=controller`. It has no client listeners and must not get replicas.
+    #[must_use]
+    pub fn is_dedicated_controller(&self) -> bool {
+        self.endpoints.is_empty()
+    }
+}
+
 /// One life of a broker's process (KIP-903). A broker that has always been alone has none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BrokerSession {

@@ -26,6 +26,7 @@
 //! | 22 | quota removed | entity, name string |
 //! | 23 | delegation token set | strings id, owner, requester, list of string renewers, i64 ms of issue, end and latest end, 32 bytes fingerprint, two credentials as in 19 |
 //! | 24 | delegation token removed | id string |
+//! | 25 | broker directories | i32 node, list of {uuid directory, path string, u16 cores, u8 health, u8 is metadata only} |
 //!
 //! A partition's state is {list of i32 replicas, list of i32 in-sync replicas, i32 leader (−1 = none),
 //! i32 leader epoch, i32 partition epoch, u16 core}. A resource is {u8 1, topic uuid}, {u8 2, i32 node}
@@ -37,7 +38,9 @@
 //! Kinds 4 and 5 have a version 2 for a partition whose replicas are on their way to other brokers: as version 1, and then
 //! {list of i32 from, list of i32 to}. They have a version 3 for a partition that had an unclean election: as version 2, with empty lists
 //! where nothing is under way, and then {i32 leader epoch}. Version 4 is for a partition with eligible leader replicas: as version 3,
-//! with −1 for no unclean election, and then {list of i32 ELR, list of i32 last known ELR}. All others are written as version 1.
+//! with −1 for no unclean election, and then {list of i32 ELR, list of i32 last known ELR}.
+//! Version 5 is for a partition with recorded log directories: as version 4, and then a list of {i32 node, uuid directory,
+//! u64 move ID}. All others are written as version 1.
 
 use std::sync::Arc;
 
@@ -51,6 +54,11 @@ use super::access::{
 use super::broker::{Broker, BrokerSession, Endpoint};
 use super::bytes::{Malformed, Reader, put_list, put_string};
 use super::delegation::{DelegationToken, put_token, take_token};
+use super::directories::{
+    BrokerDirectory, put_broker_directories, put_replica_directories, take_broker_directories,
+    take_replica_directories,
+};
+use super::partition_state::{PartitionState, Reassignment};
 use super::voters::{VoterSet, put_replicas, take_replicas};
 use crate::base::{CoreId, LeaderEpoch, NodeId, PartitionKey, ProducerId, TopicId};
 use crate::io::Address;
@@ -70,115 +78,20 @@ const VERSION_OF_LOSSES: u8 = 3;
 /// The version of a partition with an ELR or last known ELR.
 const VERSION_OF_ELR: u8 = 4;
 
+/// The version of a partition with recorded log directories.
+const VERSION_OF_DIRECTORIES: u8 = 5;
+
 /// The metadata version that introduces eligible leader replicas.
 pub const ELR_LEVEL: u8 = 4;
+
+/// The metadata version that introduces several log directories per broker.
+pub const DIRECTORIES_LEVEL: u8 = 6;
 
 /// The feature whose level says which records every broker can read.
 pub const METADATA_VERSION: &str = "ringlog.metadata.version";
 
 /// On the wire, a partition without a leader.
 const NO_LEADER: i32 = -1;
-
-/// Who holds a partition, and who leads.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PartitionState {
-    /// The nodes that hold it, the preferred leader first. While they change: those that it shall have, and behind them those
-    /// that it shall not have any more.
-    pub replicas: Vec<NodeId>,
-    /// Those that have every acknowledged record.
-    pub isr: Vec<NodeId>,
-    /// Eligible leader replicas (KIP-966): they left the ISR, and the high watermark has not advanced since.
-    pub elr: Vec<NodeId>,
-    /// Replicas that would be in the ISR or ELR, but may have lost records.
-    pub last_known_elr: Vec<NodeId>,
-    /// The node that takes writes.
-    pub leader: Option<NodeId>,
-    /// Rises with every change of the leader, and whenever a replica is added.
-    pub leader_epoch: LeaderEpoch,
-    /// Rises with every change of this state; changes are compare-and-set on it.
-    pub partition_epoch: i32,
-    /// The core that owns it, on every node that holds it.
-    pub core: CoreId,
-    /// Its replicas are on their way to other brokers.
-    pub reassignment: Option<Reassignment>,
-    /// The newest leader epoch that began with a replica that was not in sync (an unclean election). What was acknowledged before it is
-    /// there as far as that replica had it; what any broker has shown or deleted before it binds nobody.
-    pub unclean_epoch: Option<LeaderEpoch>,
-}
-
-/// Which replicas a partition shall have instead of which (KIP-455).
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Reassignment {
-    /// Those that it had.
-    pub from: Vec<NodeId>,
-    /// Those that it shall have.
-    pub to: Vec<NodeId>,
-}
-
-impl PartitionState {
-    /// A new partition on `core` of these brokers: all are in sync, and the first leads.
-    #[must_use]
-    pub fn new(replicas: Vec<NodeId>, core: CoreId) -> PartitionState {
-        PartitionState {
-            isr: replicas.clone(),
-            elr: Vec::new(),
-            last_known_elr: Vec::new(),
-            leader: replicas.first().copied(),
-            replicas,
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: 0,
-            core,
-            reassignment: None,
-            unclean_epoch: None,
-        }
-    }
-
-    /// The replicas that should have every committed record: the ISR and the ELR.
-    pub fn eligible(&self) -> impl Iterator<Item = NodeId> {
-        self.isr.iter().chain(&self.elr).copied()
-    }
-
-    /// Whether a replica is in the ISR or the ELR.
-    #[must_use]
-    pub fn is_eligible(&self, node: NodeId) -> bool {
-        self.eligible().any(|other| other == node)
-    }
-
-    /// Whether replicas outside the ISR can be elected, so that the high watermark must not advance.
-    #[must_use]
-    pub fn holds_high_watermark(&self) -> bool {
-        !self.elr.is_empty() || !self.last_known_elr.is_empty()
-    }
-
-    /// Records that the current leader epoch begins with an unclean election.
-    pub fn mark_unclean(&mut self) {
-        self.unclean_epoch = Some(self.leader_epoch);
-        self.elr.clear();
-        self.last_known_elr.clear();
-    }
-
-    /// Replicas that are new and have to catch up before they count.
-    #[must_use]
-    pub fn adding(&self) -> Vec<NodeId> {
-        self.reassignment.as_ref().map_or(Vec::new(), |r| without(&r.to, &r.from))
-    }
-
-    /// Replicas that go once the new ones are in sync.
-    #[must_use]
-    pub fn removing(&self) -> Vec<NodeId> {
-        self.reassignment.as_ref().map_or(Vec::new(), |r| without(&r.from, &r.to))
-    }
-
-    /// How many replicas it has, those aside that are yet to come.
-    #[must_use]
-    pub fn replication_factor(&self) -> usize {
-        self.reassignment.as_ref().map_or(self.replicas.len(), |r| r.from.len())
-    }
-}
-
-fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
-    nodes.iter().copied().filter(|node| !others.contains(node)).collect()
-}
 
 /// What a setting belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -219,6 +132,7 @@ pub enum MetadataRecord {
     QuotaRemoved { entity: QuotaEntity, name: String },
     TokenSet { token: Arc<DelegationToken> },
     TokenRemoved { id: String },
+    BrokerDirectories { node: NodeId, directories: Vec<BrokerDirectory> },
 }
 
 impl MetadataRecord {
@@ -229,7 +143,13 @@ impl MetadataRecord {
             MetadataRecord::FeatureSet { name, level } if name == METADATA_VERSION => {
                 u8::try_from(*level).unwrap_or(u8::MAX)
             }
+            MetadataRecord::BrokerDirectories { .. } => DIRECTORIES_LEVEL,
+            _ if self.version() == VERSION_OF_DIRECTORIES => DIRECTORIES_LEVEL,
             _ if self.version() == VERSION_OF_ELR => ELR_LEVEL,
+            // Older brokers can read this record, but would place replicas on the controller.
+            MetadataRecord::BrokerRegistered { broker, .. } if broker.is_dedicated_controller() => {
+                DIRECTORIES_LEVEL
+            }
             _ if self.kind() <= 16 => 1,
             _ => 2,
         }
@@ -318,6 +238,10 @@ impl MetadataRecord {
                 put_string(out, name);
                 put_amount(out, *amount);
             }
+            MetadataRecord::BrokerDirectories { node, directories } => {
+                out.extend_from_slice(&node.0.to_be_bytes());
+                put_broker_directories(out, directories);
+            }
             MetadataRecord::TokenSet { token } => put_token(out, token),
             MetadataRecord::TokenRemoved { id } => put_string(out, id),
             MetadataRecord::QuotaRemoved { entity, name } => {
@@ -334,7 +258,8 @@ impl MetadataRecord {
     pub fn decode(bytes: &[u8]) -> Result<MetadataRecord, Malformed> {
         let mut r = Reader(bytes);
         let (kind, version) = (r.u8()?, r.u8()?);
-        let is_of_partition = matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_ELR);
+        let is_of_partition =
+            matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_DIRECTORIES);
         if version != VERSION && !is_of_partition {
             return Err(Malformed::UnknownRecord { kind, version });
         }
@@ -391,6 +316,10 @@ impl MetadataRecord {
             22 => MetadataRecord::QuotaRemoved { entity: take_entity(&mut r)?, name: r.string()? },
             23 => MetadataRecord::TokenSet { token: Arc::new(take_token(&mut r)?) },
             24 => MetadataRecord::TokenRemoved { id: r.string()? },
+            25 => MetadataRecord::BrokerDirectories {
+                node: NodeId(r.i32()?),
+                directories: take_broker_directories(&mut r)?,
+            },
             _ => return Err(Malformed::UnknownRecord { kind, version }),
         };
         r.end()?;
@@ -401,6 +330,7 @@ impl MetadataRecord {
         match self {
             MetadataRecord::PartitionCreated { state, .. }
             | MetadataRecord::PartitionChanged { state, .. } => match state {
+                _ if !state.directories.is_empty() => VERSION_OF_DIRECTORIES,
                 _ if state.holds_high_watermark() => VERSION_OF_ELR,
                 PartitionState { unclean_epoch: Some(_), .. } => VERSION_OF_LOSSES,
                 PartitionState { reassignment: Some(_), .. } => VERSION_OF_MOVES,
@@ -436,6 +366,7 @@ impl MetadataRecord {
             MetadataRecord::QuotaRemoved { .. } => 22,
             MetadataRecord::TokenSet { .. } => 23,
             MetadataRecord::TokenRemoved { .. } => 24,
+            MetadataRecord::BrokerDirectories { .. } => 25,
         }
     }
 }
@@ -463,6 +394,9 @@ fn put_state(out: &mut Vec<u8>, state: &PartitionState, version: u8) {
         put_nodes(out, &state.elr);
         put_nodes(out, &state.last_known_elr);
     }
+    if version >= VERSION_OF_DIRECTORIES {
+        put_replica_directories(out, &state.directories);
+    }
 }
 
 fn take_nodes(r: &mut Reader<'_>) -> Result<Vec<NodeId>, Malformed> {
@@ -485,11 +419,16 @@ fn take_state(r: &mut Reader<'_>, version: u8) -> Result<PartitionState, Malform
         },
         unclean_epoch: match version {
             VERSION_OF_LOSSES => Some(LeaderEpoch(r.i32()?)),
-            VERSION_OF_ELR => Some(LeaderEpoch(r.i32()?)).filter(|epoch| epoch.0 != -1),
+            VERSION_OF_ELR.. => Some(LeaderEpoch(r.i32()?)).filter(|epoch| epoch.0 != -1),
             _ => None,
         },
-        elr: if version == VERSION_OF_ELR { take_nodes(r)? } else { Vec::new() },
-        last_known_elr: if version == VERSION_OF_ELR { take_nodes(r)? } else { Vec::new() },
+        elr: if version >= VERSION_OF_ELR { take_nodes(r)? } else { Vec::new() },
+        last_known_elr: if version >= VERSION_OF_ELR { take_nodes(r)? } else { Vec::new() },
+        directories: if version >= VERSION_OF_DIRECTORIES {
+            take_replica_directories(r)?
+        } else {
+            Vec::new()
+        },
     })
 }
 

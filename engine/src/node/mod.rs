@@ -13,6 +13,7 @@
 //! |---|---|---|
 //! | `context` | `CoreContext` | clocks, applied metadata, counters and cross-core calls |
 //! | `peers` | `PeerRpc` | inter-broker connections, messages and request correlation |
+//! | `status` | `StatusExchange` | status reports for the admin pages of other brokers |
 //! | `quorum` | `MetadataQuorum`*, `QuorumClient` | Raft voter or observer; metadata changes |
 //! | `purgatory` | `Purgatory` | delayed produce and fetch requests |
 //! | `replicas` | `ReplicaManager` | replica roles, leader appends, replication streams and the ISR |
@@ -40,6 +41,7 @@
 //! | `quarantine` | returning a quarantined replica and its coordinator to service |
 //! | `audit_topic`, `sessions` | writing audit events; fetch session ids (KIP-227) |
 //! | `process`, `clients`, `last_write` | broker-wide state; authentication and quotas; idle detection |
+//! | `log_dirs` | the log directories and their cores |
 //! | `catalog`, `view` | topics with effective settings; the nodes advertised on a listener |
 //! | `mailbox`, `connection` | cross-core messages; response ordering and memory of client connections |
 //! | `sync`, `limits` | locks and queues; fixed limits |
@@ -82,6 +84,7 @@ mod groups;
 mod last_write;
 pub mod limits;
 mod liveness;
+mod log_dirs;
 mod mailbox;
 mod measure;
 mod moves;
@@ -95,6 +98,7 @@ mod replicas;
 mod requests;
 mod sessions;
 mod start;
+mod status;
 mod sync;
 mod topic_logs;
 mod transactions;
@@ -112,15 +116,20 @@ pub use connection::reply::Reply;
 pub use context::CoreContext;
 pub use core::Core;
 pub use directory_status::DirectoryStatus;
-pub use groups::lag::{CommitLag, GroupLag, LagTimestampCache};
+pub use groups::lag::LagTimestampCache;
+pub use groups::lag_report::{CommitLag, GroupLag, TopicLag};
+pub use groups::members::GroupMember;
 pub use groups::run::Groups;
 pub use last_write::LastWrite;
+pub use log_dirs::{LogDir, LogDirs};
 pub use mailbox::message::CoreMessage;
 pub use measure::counters::{CloseReason, Counter, Counters};
 pub use measure::stages::{Histograms, ResponseTiming, Stage, StageClocks};
+pub use measure::topic_traffic::ClientTraffic;
 pub use moves::state::PartitionMover;
 pub use peers::queues::{PeerMessage, PeerRpc, PeerSetup};
 pub use peers::rpc_message::RpcMessage;
+pub use peers::startup_status::StartupStatus;
 pub use process::{CoreDirect, Node};
 pub use purgatory::state::Purgatory;
 pub use quorum::client::QuorumClient;
@@ -133,4 +142,5 @@ pub use start::core_args::{CoreArgs, CoreSeed};
 pub use start::lifecycle::{CoreError, open_core};
 pub use start::sequence::{ClusterArgs, StartupError, boot_broker, start_cores};
 pub use start::setup::{CoreSizes, Setup, space_limits};
+pub use status::StatusExchange;
 pub use topic_logs::TopicLogs;

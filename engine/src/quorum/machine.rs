@@ -390,6 +390,13 @@ impl RaftMachine {
         }
     }
 
+    /// Starts a leadership transfer to the given voter.
+    pub fn transfer_leadership_to(&mut self, successor: VoterId) {
+        if self.is_leader() {
+            self.raw.transfer_leader(successor.0);
+        }
+    }
+
     /// Takes the pending writes and messages, if there are any.
     ///
     /// # Panics

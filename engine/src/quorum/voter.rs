@@ -260,6 +260,11 @@ impl<D: Disk> Voter<D> {
         self.machine.transfer_leadership();
     }
 
+    /// Starts a leadership transfer to the given voter.
+    pub fn transfer_leadership_to(&mut self, successor: VoterId) {
+        self.machine.transfer_leadership_to(successor);
+    }
+
     /// Proposes `records` as one atomic entry and returns its position. They are committed once [`Voter::image`]
     /// reaches that index in the same term. A different term at that index means that they were discarded.
     ///

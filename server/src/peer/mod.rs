@@ -69,7 +69,8 @@ impl Network for PeerNetwork {
         let unreachable = |error: io::Error| LinkError::Unreachable(error.kind().to_string());
         let mut failed = io::Error::from(io::ErrorKind::NotFound);
         // A name may stand for several addresses, of which not every one is listened on.
-        for addr in self.names.look_up(to).await.map_err(unreachable)? {
+        let unresolved = |error| LinkError::Unreachable(format!("its host name does not resolve: {error}"));
+        for addr in self.names.look_up(to).await.map_err(unresolved)? {
             match RingSocket::dial(addr).await {
                 Ok(socket) => {
                     return self

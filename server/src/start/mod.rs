@@ -3,7 +3,8 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `descriptors` | Divides the open file limit between segment files and connections |
-//! | `directory` | Detects that the data directory has disappeared or become read-only |
+//! | `directory` | Detects that a log directory has disappeared or become read-only |
+//! | `log_dirs` | Identifies, locks and formats the log directories |
 //! | `error` | Startup errors and their exit codes |
 //! | `ports` | Binds every listener on every core |
 //! | `encryption` | Loads the TLS and token signing keys, and reloads them when they change |
@@ -11,12 +12,13 @@
 //! | `node_file` | `node.json` and the clean shutdown marker |
 //! | `memory` | Detects the memory limit and fits the buffer sizes to it |
 //! | `shards` | Chooses the number of shards and their CPUs |
+//! | `io_backend` | Logs a fallback to a slower I/O backend |
 //! | `mailboxes` | The channels between cores |
 //! | `recover` | Rewrites the metadata of a stopped broker after its quorum is lost |
 //! | `serve` | The main task of each core |
 //! | `stage` | Coordinates the startup and shutdown phases across cores |
 //!
-//! Startup locks the data directory, checks preconditions, binds the ports, loads the metadata and starts one executor
+//! Startup locks the log directories, checks preconditions, binds the ports, loads the metadata and starts one executor
 //! per core. Client connections are accepted only after every core has recovered its journal.
 //!
 //! Shutdown stops reading requests, sends the responses in flight and closes the connections on every core. The shards
@@ -27,6 +29,8 @@ mod directory;
 mod encryption;
 mod error;
 mod first_users;
+mod io_backend;
+mod log_dirs;
 mod mailboxes;
 mod memory;
 mod node_file;
@@ -37,7 +41,7 @@ mod shards;
 mod stage;
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -45,28 +49,29 @@ use std::time::{Duration, Instant};
 use engine::base::CoreId;
 use engine::config::{BrokerSettings, Listener};
 use engine::io::Address;
-use store::data_dir::{DataDir, DirectIo, drop_ballast, probe_direct_io, space};
 use uuid::Uuid;
 
 pub use error::StartError;
 pub use first_users::leave_first_users;
+pub use log_dirs::StoredDirs;
 pub use recover::PendingRecovery;
 
 use crate::admin::{self, AdminState};
 use crate::config::Config;
 use crate::net::ConnectionLimiter;
-use crate::runtime::{ClientSecurity, DirectoryStatus, LastWrite, ReadMemoryPressure, clock};
+use crate::runtime::{ClientSecurity, LastWrite, ReadMemoryPressure, clock};
 use crate::tls::ReloadThread;
 use descriptors::DescriptorBudget;
 use directory::DataDirMonitor;
-use engine::node::{CoreSizes, PeerSetup, Setup};
+use engine::node::{CoreSizes, LogDirs, PeerSetup, Setup};
 use engine::peer::Secret;
 use engine::shard::SpaceTurns;
+use log_dirs::LockedDirs;
 use mailboxes::Mailboxes;
 use ports::{BoundPorts, CoreSockets};
 use serve::{BootHandoff, BrokerContext, CoreParts};
 use stage::{Lifecycle, LifecycleStage};
-use store::runtime::{Cpu, Executor, ExecutorSettings, RingKind};
+use store::runtime::{Cpu, Executor, ExecutorSettings};
 
 /// How long a broker that did not get up waits for its cores to end.
 const GIVE_UP: Duration = Duration::from_secs(30);
@@ -78,23 +83,28 @@ pub struct RunningBroker {
     cores: Vec<Executor<Result<(), String>>>,
     advertised: Vec<Listener>,
     bound: Vec<SocketAddr>,
-    admin: Option<SocketAddr>,
+    admin: Option<admin::AdminListener>,
     peers: Option<SocketAddr>,
-    data: PathBuf,
+    log_dirs: LogDirs,
     stop: Duration,
     /// A read-only run does not report an earlier crash to the cluster, so the next start has to.
     stays_unclean: bool,
-    standing: Arc<DirectoryStatus>,
-    _watchman: DataDirMonitor,
+    _monitors: Vec<DataDirMonitor>,
     _watch: Option<ReloadThread>,
-    _lock: DataDir,
+    _locks: LockedDirs,
 }
 
 impl RunningBroker {
-    /// `host:port` of the first listener, as clients are told.
+    /// The advertised `host:port` of the first listener. Empty on a dedicated controller.
     #[must_use]
     pub fn brokers(&self) -> String {
-        self.advertised[0].address()
+        self.advertised.first().map(Listener::address).unwrap_or_default()
+    }
+
+    /// The log directories, the metadata directory first.
+    #[must_use]
+    pub fn log_dirs(&self) -> &LogDirs {
+        &self.log_dirs
     }
 
     /// The addresses that are listened on.
@@ -106,7 +116,7 @@ impl RunningBroker {
     /// The address of the admin endpoint, if it has one.
     #[must_use]
     pub fn admin(&self) -> Option<SocketAddr> {
-        self.admin
+        self.admin.as_ref().map(admin::AdminListener::address)
     }
 
     /// The address where other brokers connect, if they do.
@@ -125,18 +135,17 @@ impl RunningBroker {
         self.stages.set(LifecycleStage::Leave);
         self.stages.until_drained(cores, self.stop + GIVE_UP);
         self.stages.set(LifecycleStage::Close);
-        let mut result = Ok(());
-        for core in self.cores {
-            let ended = core.join().unwrap_or_else(|_| Err("a core panicked".to_owned()));
-            if let Err(message) = ended {
-                result = Err(StartError::failed(message));
+        let (mut executors, mut result) = (self.cores.into_iter(), Ok(()));
+        for dir in self.log_dirs.iter().filter(|dir| dir.cores > 0) {
+            let mut closed = Ok(());
+            for core in executors.by_ref().take(dir.cores.into()) {
+                closed = closed.and(core.join().unwrap_or_else(|_| Err("a core panicked".to_owned())));
             }
-        }
-        if let Some(lost) = self.standing.lost_reason() {
-            return Err(StartError::failed(lost));
-        }
-        if result.is_ok() && !self.stays_unclean {
-            node_file::mark_clean(&self.data)?;
+            result = result.and(match dir.status.lost_reason().map(str::to_owned).or(closed.err()) {
+                Some(failure) => Err(StartError::failed(failure)),
+                None if self.stays_unclean => Ok(()),
+                None => node_file::mark_clean(Path::new(&dir.path)),
+            });
         }
         result
     }
@@ -154,34 +163,12 @@ pub fn start(config: Config) -> Result<RunningBroker, StartError> {
 fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, StartError> {
     let _first_reading = clock::now();
     config.warning.iter().for_each(|warning| tracing::warn!("{warning}"));
-    let data = PathBuf::from(&config.broker.data_dir);
-    let lock = DataDir::lock(&data)?;
-    let data = data
-        .canonicalize()
-        .map_err(|e| StartError::precondition(format!("cannot resolve {}: {e}", data.display())))?;
-    make_room(&data, &config)?;
-    match probe_direct_io(&data) {
-        Ok(DirectIo::Supported) => {}
-        Ok(DirectIo::InMemory) => {
-            tracing::warn!(
-                "the data directory is in memory (tmpfs): all data is lost on reboot or power failure"
-            );
-        }
-        Ok(DirectIo::Unsupported) => {
-            return Err(StartError::precondition(format!(
-                "the file system of {} does not support direct I/O: choose a directory on ext4 or XFS",
-                data.display()
-            )));
-        }
-        Err(e) => {
-            return Err(StartError::precondition(format!(
-                "cannot write to the data directory {}: {e}",
-                data.display()
-            )));
-        }
-    }
+    let dirs = LockedDirs::lock(&config)?;
+    let data = dirs.online()[0].to_owned();
     let memory_limit = memory::limit().unwrap_or(u64::MAX);
-    let cpus = shards::place(&config, &config.cores.executors(), memory_limit, &data)?;
+    let cpus = config.cores.executors();
+    let shards = shards::count(&config, cpus.len(), memory_limit, &dirs.online(), dirs.is_metadata_only)?;
+    let cpus: Vec<Cpu> = cpus.into_iter().cycle().take(shards.iter().sum()).collect();
     let cores = cpus.len();
     let sizes = memory::fit(&mut config, cores, memory_limit)?;
     sizes.cut.iter().for_each(|cut| tracing::warn!("{cut}"));
@@ -190,10 +177,12 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
     }
     let descriptors = DescriptorBudget::of_process(cores)?;
     let BoundPorts { bound, advertised, direct, peers, per_core } = ports::open(&config, cores as u16)?;
+    first_users::seed(&data, &config.initial_users)?;
     let origin = node_file::open(&data, config.broker.node_id)?;
     if peers.is_some() {
         node_file::keep_copy(&data)?;
     }
+    let (extra_dirs, extras_unclean) = dirs.open_extras(&shards, config.read_only)?;
     let clients = Arc::new(ClientSecurity::new(Uuid::new_v4()));
     let of_users = |e| {
         StartError::precondition(format!("cannot process the file first_users in {}: {e}", data.display()))
@@ -204,12 +193,12 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
 
     let admission = ConnectionLimiter::new(serve::connection_limits(&config.broker, descriptors));
     let stages = Arc::new(Lifecycle::default());
-    let standing = Arc::new(DirectoryStatus::default());
-    let board = Arc::new(AdminState::new(cores, standing.clone()));
     let setup = Setup {
         cluster: origin.cluster,
         directory: origin.directory,
-        unclean: origin.unclean,
+        unclean: origin.unclean || extras_unclean,
+        extra_dirs,
+        is_metadata_only: dirs.is_metadata_only,
         data_dir: data.to_string_lossy().into_owned(),
         settings: config.broker.clone(),
         advertised: advertised.clone(),
@@ -229,17 +218,19 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
             adopted_bytes_min: engine::shard::ADOPTED_BYTES_MIN,
         },
         clients,
-        directory_status: standing.clone(),
+        directory_status: Arc::default(),
         last_write: LastWrite::default(),
         tight_cores: ReadMemoryPressure::default(),
         space_turns: SpaceTurns::default(),
     };
+    let log_dirs = setup.log_dirs();
+    let board = Arc::new(AdminState::new(cores, log_dirs.to_vec()));
     let shared = Arc::new(BrokerContext {
-        peers: peers.and_then(|bound| peer_setup(&config.broker, bound, &advertised[0].host)),
+        peers: peers.and_then(|bound| peer_setup(&config.broker, bound, advertised.first())),
         setup: Arc::new(setup),
         config,
         request_bytes_max: sizes.request_bytes_max,
-        data: data.clone(),
+        log_dirs: log_dirs.clone(),
         admission: Arc::new(admission),
         keys,
         first_users,
@@ -247,20 +238,14 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
         stages: stages.clone(),
         board: board.clone(),
     });
+    let admin = shared.config.admin.map(|address| open_admin(&shared, address)).transpose()?;
     let cores = start_cores(&shared, &cpus, per_core, stop)?;
     if !shared.first_users.is_empty() {
         first_users::remove(&data).map_err(of_users)?;
     }
-    let watchman = DataDirMonitor::begin(data.clone(), cores.len(), standing.clone())?;
-    let listen = |addr| {
-        let Config { broker, host_probe, .. } = &shared.config;
-        let host = admin::HostPage { node_id: broker.node_id.0, data_dir: data.clone(), probe: *host_probe };
-        admin::listen(addr, shared.keys.admin.clone(), board, host)
-            .map_err(|e| StartError::port("admin.listen", addr, &e))
-    };
-    let admin = shared.config.admin.map(listen).transpose()?;
+    let monitors = DataDirMonitor::start_all(&log_dirs)?;
+    board.set_serving();
     let stop = shared.config.stop;
-    let _watchman = watchman;
     Ok(RunningBroker {
         stages,
         cores,
@@ -268,25 +253,43 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
         bound,
         admin,
         peers,
-        data,
+        log_dirs,
         stop,
         stays_unclean: shared.setup.read_only && shared.setup.unclean,
-        standing,
-        _watchman,
+        _monitors: monitors,
         _watch: watch,
-        _lock: lock,
+        _locks: dirs,
     })
+}
+
+/// Opens the admin endpoint before the cores start, so that `/health` can explain a slow startup.
+fn open_admin(shared: &BrokerContext, address: SocketAddr) -> Result<admin::AdminListener, StartError> {
+    let routes = admin::Routes {
+        state: shared.board.clone(),
+        host: admin::HostPage { node_id: shared.config.broker.node_id.0, probe: shared.config.host_probe },
+        startup: shared.peers.as_ref().map(|peers| peers.status.clone()).unwrap_or_default(),
+    };
+    admin::AdminListener::bind(address, shared.keys.admin.clone(), routes)
+        .map_err(|e| StartError::port("admin.listen", address, &e))
 }
 
 /// What the cores need to talk to other brokers, if they do. Those are told the address that `controller.quorum.voters` has for this
 /// one; else its advertised controller listener; else the one that it is `bound` to,
-/// or where that is every interface, the `host` that clients are told.
-fn peer_setup(settings: &BrokerSettings, bound: SocketAddr, host: &str) -> Option<PeerSetup> {
+/// or where that is every interface, the advertised host of the first client `listener`.
+fn peer_setup(
+    settings: &BrokerSettings,
+    bound: SocketAddr,
+    listener: Option<&Listener>,
+) -> Option<PeerSetup> {
     let peers = settings.peers.as_ref()?;
     let secret = settings.given("interbroker.secret").map(|given| given.value).unwrap_or_default();
     let others = peers.voters.iter().filter(|(node, _)| *node != settings.node_id);
     let named = peers.voters.iter().find(|(node, _)| *node == settings.node_id);
-    let host = if bound.ip().is_unspecified() { host.to_owned() } else { peers.listen.host.clone() };
+    let host = match listener {
+        _ if !bound.ip().is_unspecified() => peers.listen.host.clone(),
+        Some(listener) => listener.host.clone(),
+        None => rustix::system::uname().nodename().to_string_lossy().into_owned(),
+    };
     // All brokers may have the same list.
     let is_own = |at: &Address| {
         at.port == bound.port()
@@ -299,6 +302,7 @@ fn peer_setup(settings: &BrokerSettings, bound: SocketAddr, host: &str) -> Optio
         bootstrap.push(address.clone());
     }
     Some(PeerSetup {
+        status: Default::default(),
         secret: Secret::new(&secret),
         incarnation: Uuid::new_v4(),
         brokers: others.cloned().collect(),
@@ -306,27 +310,6 @@ fn peer_setup(settings: &BrokerSettings, bound: SocketAddr, host: &str) -> Optio
         bootstrap,
         address,
     })
-}
-
-/// Gives the ballast up if the disk is nearly full: starting and recovering need a little space.
-fn make_room(data: &Path, config: &Config) -> Result<(), StartError> {
-    let failed = |e| {
-        StartError::precondition(format!(
-            "free-space check of the data directory {} failed: {e}",
-            data.display()
-        ))
-    };
-    let disk = space(data).map_err(failed)?;
-    if !engine::node::space_limits(&config.broker, 1).should_release_ballast_at_startup(disk) {
-        return Ok(());
-    }
-    let ballast = drop_ballast(data).map_err(failed)?;
-    tracing::warn!(
-        free = disk.free,
-        ballast,
-        "the disk is nearly full: released the reserved space (ballast) so that the broker can start"
-    );
-    Ok(())
 }
 
 /// Starts core 0, which reads the metadata, and then the others. Each recovers its journal; once all have, they serve,
@@ -374,25 +357,7 @@ fn start_cores(
         }
         return Err(error);
     }
-    if cores.iter().any(|c| !c.started().registered) {
-        tracing::warn!(
-            "the limit on locked memory is too low to register the I/O buffers, so disk I/O uses slightly more CPU; \
-             raise it with `ulimit -l` to three times memory.pool_bytes"
-        );
-    }
-    match cores.first().map(|c| c.started().ring) {
-        Some(RingKind::Plain) => {
-            tracing::info!(
-                "using io_uring without its newer features (plain rings): Linux is older than 5.19, or server.ring=plain is set"
-            )
-        }
-        Some(RingKind::Glommio) => {
-            tracing::info!(
-                "using the slower io_uring fallback (glommio's rings): Linux is older than 5.12, or server.ring=glommio is set"
-            )
-        }
-        Some(RingKind::Own) | None => {}
-    }
+    io_backend::log(&shared.config, &cores);
     Ok(cores)
 }
 
@@ -475,7 +440,11 @@ pub fn run(config: Config) -> Result<(), StartError> {
     let mut stdout = std::io::stdout();
     // A closed stdout is no reason to stop serving.
     let admin = running.admin().map(|at| format!(" ADMIN={at}")).unwrap_or_default();
-    let _ = writeln!(stdout, "ready BROKERS={}{admin}", running.brokers()).and_then(|()| stdout.flush());
+    let address = match running.peers().filter(|_| running.advertised.is_empty()) {
+        Some(controller) => format!("CONTROLLER={controller}"),
+        None => format!("BROKERS={}", running.brokers()),
+    };
+    let _ = writeln!(stdout, "ready {address}{admin}").and_then(|()| stdout.flush());
     let told = wishes.recv().expect("signals come as long as the process lives");
     tracing::info!("stopping");
     std::thread::spawn(move || {

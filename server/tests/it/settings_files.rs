@@ -49,7 +49,7 @@ fn the_file_that_kafka_brings_is_taken_as_it_is() {
     let config = kafkas(AS_KAFKA_BRINGS_IT);
     let told: Vec<String> = config.broker.advertise(&[9092]).iter().map(ToString::to_string).collect();
     assert_eq!(told, ["PLAINTEXT://localhost:9092"]);
-    assert_eq!(config.broker.data_dir, "/tmp/kraft-combined-logs");
+    assert_eq!(config.broker.log_dirs.join(","), "/tmp/kraft-combined-logs");
     let warning = config.warning.unwrap();
     assert!(warning.contains("controller.quorum.bootstrap.servers"), "{warning}");
     assert!(!warning.contains("num.io.threads"), "it asks for nothing but the default: {warning}");
@@ -62,7 +62,7 @@ fn a_file_of_the_days_of_zookeeper_is_taken_and_one_line_says_what_has_no_effect
          num.io.threads=32\nadvertised.listeners=PLAINTEXT://broker.example:9092\nconfluent.license.topic=x\n\
          default.replication.factor=3\ninter.broker.protocol.version=3.4\ncontroller.quorum.voters=3@localhost:9093\n",
     );
-    assert_eq!((config.broker.node_id.0, config.broker.data_dir.as_str()), (3, "/var/lib/kafka"));
+    assert_eq!((config.broker.node_id.0, config.broker.log_dirs.join(",").as_str()), (3, "/var/lib/kafka"));
     assert_eq!(config.broker.listeners[0].to_string(), "PLAINTEXT://:9092", "Kafka's default");
     let warning = config.warning.unwrap();
     assert_eq!(warning.lines().count(), 1);
@@ -95,16 +95,20 @@ fn properties_are_read_as_java_reads_them() {
     let check = |config: Config| {
         assert_eq!(config.broker.num_partitions, 5);
         assert_eq!(config.broker.topic_defaults().retention_ms, Some(86_400_000));
-        assert_eq!(config.broker.data_dir, "/data/käse/broker 1");
+        assert_eq!(config.broker.log_dirs.join(","), "/data/käse/broker 1");
         assert!(!config.broker.auto_create_topics);
         assert_eq!((config.broker.node_id.0, config.warning), (4, None));
     };
     check(kafkas(text));
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     check(kafkas(utf16));
-    assert_eq!(kafkas(b"log.dirs=/k\xe4se").broker.data_dir, "/käse", "Java's encoding of old");
+    assert_eq!(kafkas(b"log.dirs=/k\xe4se").broker.log_dirs.join(","), "/käse", "Java's encoding of old");
     let quoted = kafkas("listeners=\"PLAINTEXT://127.0.0.1:9092\"\nlog.dirs=\"/data\"\nnode.id=4\n");
-    assert_eq!((quoted.broker.data_dir.as_str(), quoted.broker.node_id.0), ("/data", 4), "as in a shell");
+    assert_eq!(
+        (quoted.broker.log_dirs.join(",").as_str(), quoted.broker.node_id.0),
+        ("/data", 4),
+        "as in a shell"
+    );
     let mixed = load("server.properties", b"log.dirs=/k\xc3\xa4se\nbroker.rack=\xe4").unwrap_err();
     assert!(mixed.contains("save it as UTF-8"), "{mixed}");
 }
@@ -120,8 +124,8 @@ fn what_asks_for_protection_that_is_not_there_is_refused_in_one_sentence() {
         ("listener.name.x.principal.builder.class=org.example.Builder", "Java classes cannot be loaded"),
         ("authorizer.class.name=org.example.Authorizer", "Java classes cannot be loaded"),
         ("interbroker.ssl.keystore.location=/k", "interbroker.ssl.truststore.location"),
-        ("process.roles=controller", "dedicated controllers are not supported"),
-        ("log.dirs=/disk1,/disk2", "only one data directory"),
+        ("process.roles=controller", "requires a port for other nodes"),
+        ("log.dirs=,", "must name a directory"),
         ("log.dirs=${env:DATA}", "config provider \"env\""),
         ("num.partitions=many", "num.partitions"),
     ];

@@ -17,7 +17,7 @@ const STATUS_CODES: &str = "\
 Exit codes:
   0  the cluster is healthy
   4  no broker is reachable
-  5  a broker is unreachable, a partition is leaderless or under-replicated,
+  5  a node is unreachable, a partition is leaderless or under-replicated,
      or there is no reachable active controller";
 
 const GROWING: &str = "\

@@ -24,7 +24,34 @@ pub(super) struct Quorum {
     pub(super) silent: Vec<i32>,
 }
 
+/// A node with `process.roles=controller`.
+pub(super) struct DedicatedController {
+    /// The inter-broker address and the rack.
+    pub(super) info: BrokerInfo,
+    pub(super) is_fenced: bool,
+}
+
 impl Cluster {
+    /// The dedicated controllers by ID. Only Ringlog lists them, and only to clients that may describe the cluster.
+    pub(super) fn dedicated_controllers(
+        &mut self,
+    ) -> Result<BTreeMap<i32, DedicatedController>, ClientError> {
+        let client = self.first();
+        if client.versions().of(ApiKey::DescribeCluster) < Some(VERSION_WITH_FENCED) {
+            return Ok(BTreeMap::new());
+        }
+        let endpoint_type = describe_cluster::ENDPOINT_CONTROLLER;
+        let request =
+            describe_cluster::Request { endpoint_type, ringlog_include_cores: true, ..Default::default() };
+        let response: describe_cluster::Response<'_> = client.call(&request)?;
+        let controllers = response.brokers.into_iter().map(|node| {
+            let rack = node.rack.map(std::borrow::Cow::into_owned);
+            let info = BrokerInfo { host: node.host.into_owned(), port: node.port, rack };
+            (node.broker_id, DedicatedController { info, is_fenced: node.is_fenced })
+        });
+        Ok(controllers.collect())
+    }
+
     /// The metadata quorum; `None` where there is none, as with ZooKeeper, or none is told.
     pub(super) fn quorum(&mut self) -> Result<Option<Quorum>, ClientError> {
         match ask(self.first())? {

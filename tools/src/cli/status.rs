@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::cluster::{BrokerInfo, Cluster, NamedPartition, PartitionInfo, TopicInfo};
 use super::output::print_json;
-use super::quorum::Quorum;
+use super::quorum::{DedicatedController, Quorum};
 use super::reassign::{OngoingReassignment, moves};
 use super::replica_lag::ReplicaLags;
 use super::table::{counted, folded, table_within};
@@ -26,6 +26,7 @@ pub(super) struct ClusterStatus {
     /// Brokers that nobody reaches, and where each was.
     out_of_reach: BTreeMap<i32, Option<BrokerInfo>>,
     quorum: Option<Quorum>,
+    controllers: BTreeMap<i32, DedicatedController>,
     topics: Vec<TopicInfo>,
     /// Replicas on their way to other brokers: nobody misses those that are yet to come.
     moves: HashMap<NamedPartition, OngoingReassignment>,
@@ -55,6 +56,7 @@ impl ClusterStatus {
             members,
             out_of_reach,
             quorum,
+            controllers: cluster.dedicated_controllers()?,
             topics,
             moves,
             lags,
@@ -100,7 +102,10 @@ impl ClusterStatus {
 
     /// Whether nothing is missing.
     pub(super) fn is_well(&self) -> bool {
-        !self.is_headless() && self.out_of_reach.is_empty() && self.unwell().is_empty()
+        !self.is_headless()
+            && self.out_of_reach.is_empty()
+            && self.unwell().is_empty()
+            && self.controllers.values().all(|controller| !controller.is_fenced)
     }
 
     /// The broker that Kafka calls the active controller. Where controllers are no brokers, metadata names any broker.
@@ -108,7 +113,11 @@ impl ClusterStatus {
         let told = Some(self.controller).filter(|node| *node >= 0);
         match &self.quorum {
             Some(Quorum { leader: None, .. }) => None,
-            Some(Quorum { leader: Some(node), .. }) if self.members.contains_key(node) => Some(*node),
+            Some(Quorum { leader: Some(node), .. })
+                if self.members.contains_key(node) || self.controllers.contains_key(node) =>
+            {
+                Some(*node)
+            }
             _ => told,
         }
     }
@@ -130,6 +139,39 @@ impl ClusterStatus {
         self.members.iter().map(one).collect::<Vec<_>>().into()
     }
 
+    fn controllers_json(&self) -> Value {
+        let one = |(node, DedicatedController { info, is_fenced }): (&i32, &DedicatedController)| json!({"id": node, "host": info.host, "port": info.port, "rack": info.rack, "is_fenced": is_fenced});
+        self.controllers.iter().map(one).collect()
+    }
+
+    /// The table of dedicated controllers, which is empty if there are none.
+    fn controllers_table(&self, width: Option<usize>) -> String {
+        let row = |(node, controller): (&i32, &DedicatedController)| {
+            let role = if controller.is_fenced {
+                paint(VerdictStyle::Bad, "unreachable")
+            } else {
+                self.role(*node).to_owned()
+            };
+            vec![node.to_string(), controller.info.address(), role]
+        };
+        let rows: Vec<_> = self.controllers.iter().map(row).collect();
+        if rows.is_empty() {
+            String::new()
+        } else {
+            table_within(width, &["CONTROLLER", "ADDRESS", "ROLE"], &rows)
+        }
+    }
+
+    /// A node's role in the metadata quorum.
+    fn role(&self, node: i32) -> &'static str {
+        match &self.quorum {
+            _ if Some(node) == self.controller() => "controller",
+            Some(Quorum { leader: Some(_), voters, .. }) if voters.contains(&node) => "voter",
+            Some(Quorum { leader: Some(_), .. }) => "observer",
+            _ => "",
+        }
+    }
+
     /// Prints everything as one object.
     pub(super) fn print_json(&self) {
         let names = |which: Vec<PartitionRef<'_>>| -> Value {
@@ -145,6 +187,7 @@ impl ClusterStatus {
             ("cluster_id", self.id.clone().into()),
             ("controller", self.controller().into()),
             ("brokers", self.brokers_json()),
+            ("dedicated_controllers", self.controllers_json()),
             ("topics", self.topics.len().into()),
             ("partitions", self.partitions().count().into()),
             ("leaderless", names(self.leaderless())),
@@ -159,14 +202,7 @@ impl ClusterStatus {
 
     /// The brokers as a table, in so many columns.
     pub(super) fn brokers(&self, room: Option<usize>) -> String {
-        let controller = self.controller();
-        let role = |node: i32| match &self.quorum {
-            _ if Some(node) == controller => "controller",
-            Some(Quorum { leader: Some(_), voters, .. }) if voters.contains(&node) => "voter",
-            Some(Quorum { leader: Some(_), .. }) => "observer",
-            _ => "",
-        };
-        let there = self.members.iter().map(|(node, b)| (*node, Some(b), role(*node).to_owned()));
+        let there = self.members.iter().map(|(node, b)| (*node, Some(b), self.role(*node).to_owned()));
         let away = |(node, b): (&i32, _)| (*node, b, paint(VerdictStyle::Bad, "unreachable"));
         let all = there.chain(self.out_of_reach.iter().map(|(node, b)| (node, b.as_ref())).map(away));
         let mut rows: Vec<(i32, Vec<String>)> = all
@@ -185,6 +221,7 @@ impl ClusterStatus {
     /// Everything for people, in so many columns.
     pub(super) fn text(&self, room: Option<usize>) -> String {
         let mut out = format!("cluster {}\n{}", self.id.as_deref().unwrap_or("-"), self.brokers(room));
+        out.push_str(&self.controllers_table(room));
         let mut say = |line: String| {
             let _ = writeln!(out, "{}", folded(&line, " ", room));
         };
@@ -274,6 +311,7 @@ mod tests {
             members,
             out_of_reach: third.map(|broker| (3, Some(broker))).into_iter().collect(),
             quorum: Some(Quorum { leader: Some(2), voters: vec![1, 2, 3], silent: Vec::new() }),
+            controllers: BTreeMap::new(),
             topics: vec![topic],
             moves: HashMap::new(),
             lags: ReplicaLags::default(),
@@ -294,6 +332,22 @@ mod tests {
         );
         let controller = text.lines().find(|line| line.ends_with("controller"));
         assert!(controller.is_some_and(|line| line.starts_with('2')), "who leads the metadata: {text}");
+    }
+
+    #[test]
+    fn dedicated_controllers_are_listed_and_a_fenced_one_is_unhealthy() {
+        let mut status = status(true, &[(1, &[1, 2, 3])]);
+        status.quorum = Some(Quorum { leader: Some(7), voters: vec![7, 8, 9], silent: Vec::new() });
+        let controller = |node| (node, DedicatedController { info: broker(9093), is_fenced: node == 9 });
+        status.controllers = [7, 8, 9].map(controller).into();
+        let text = status.text(None);
+        let roles: Vec<_> = text
+            .lines()
+            .filter(|line| line.contains("broker.example"))
+            .filter_map(|line| line.rsplit(' ').next())
+            .collect();
+        assert_eq!(roles, ["observer", "observer", "observer", "controller", "voter", "unreachable"]);
+        assert!(!status.is_well());
     }
 
     #[test]

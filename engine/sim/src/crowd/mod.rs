@@ -128,6 +128,7 @@ impl LargeCluster {
         let (world, net, began) =
             (self.universe.machine(0).clone(), self.universe.net().clone(), self.universe.now());
         let peers = PeerSetup {
+            status: Default::default(),
             secret: self.shared.secret.clone(),
             incarnation: Uuid::from_u128(self.universe.random(|r| r.bits()).into()),
             brokers: Vec::new(),

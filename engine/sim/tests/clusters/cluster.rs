@@ -6,6 +6,8 @@ mod audit;
 mod elections;
 #[path = "cluster/failover.rs"]
 mod failover;
+#[path = "cluster/fencing.rs"]
+mod fencing;
 #[path = "cluster/founding.rs"]
 mod founding;
 
@@ -17,7 +19,7 @@ use engine::node::PeerSetup;
 use engine::peer::Secret;
 use engine::record::{BatchBuilder, BatchHeader, Codec, Records as Walk, payload};
 use engine::shard::ReplicaOffsets;
-use sim::node::{Connection, setup};
+use sim::node::{Connection, setup, with_log_dirs};
 use sim::runtime::SimRuntime;
 use sim::world::TaskHandle;
 use sim::{Net, PageCorruption, SimNode, Universe};
@@ -49,6 +51,8 @@ pub(crate) struct Cluster {
     settings: Vec<(&'static str, &'static str)>,
     /// The core count of each machine.
     cores: Vec<u16>,
+    /// The disks that each machine uses from its next start on.
+    pub(crate) log_dirs: Vec<Vec<usize>>,
 }
 
 impl Cluster {
@@ -77,13 +81,30 @@ impl Cluster {
         cores: Vec<u16>,
         settings: &[(&'static str, &'static str)],
     ) -> Cluster {
+        Cluster::with_layout(seed, founders, cores, 1, settings)
+    }
+
+    /// Brokers that each have `dirs` log directories with two cores each.
+    pub(crate) fn with_log_dirs(seed: u64, brokers: usize, dirs: usize) -> Cluster {
+        Cluster::with_layout(seed, brokers, vec![2; brokers], dirs, &[])
+    }
+
+    /// Like [`Cluster::with_cores`], with that many cores for each of `dirs` log directories.
+    pub(crate) fn with_layout(
+        seed: u64,
+        founders: usize,
+        cores: Vec<u16>,
+        dirs: usize,
+        settings: &[(&'static str, &'static str)],
+    ) -> Cluster {
         let machines = cores.len();
+        let log_dirs = vec![(0..dirs).collect(); machines];
         let universe = Universe::new(seed, machines);
         // Every core is checked after every step, which takes quadratic time.
         (0..machines).filter(|&m| cores[m] > 4).for_each(|m| universe.machine(m).check_nothing());
         let (nodes, directories) = ((0..machines).map(|_| None).collect(), vec![None; machines]);
         let settings = settings.to_vec();
-        let mut cluster = Cluster { universe, nodes, directories, founders, settings, cores };
+        let mut cluster = Cluster { universe, nodes, directories, founders, settings, cores, log_dirs };
         (0..founders).for_each(|machine| cluster.give_directory(machine));
         cluster.start_all();
         cluster
@@ -102,6 +123,7 @@ impl Cluster {
         let known = (0..self.nodes.len()).find(|other| *other != machine && self.nodes[*other].is_some());
         let bootstrap = known.filter(|_| !founds).map(Net::address);
         PeerSetup {
+            status: Default::default(),
             secret: Secret::new("known to all of them"),
             incarnation: Uuid::from_u128(self.universe.random(|r| r.bits()).into()),
             brokers: founders
@@ -127,6 +149,7 @@ impl Cluster {
         }
         let mut setup = setup(self.cores[machine], &settings);
         setup.directory = self.directories[machine].expect("it has one");
+        with_log_dirs(&mut setup, &world, &self.log_dirs[machine]);
         // Most are killed here, and a first start has nothing to lose.
         setup.unclean = true;
         setup.advertised[0].host = format!("machine-{machine}");
@@ -215,45 +238,6 @@ fn any_broker_takes_a_change_and_all_know_of_it() {
     leaders.sort_unstable();
     assert_eq!((leaders, brokers), (vec![1, 2, 3], vec![1, 2, 3]), "each leads one");
     assert_eq!(cluster.create(1, "third", 1), ErrorCode::TopicAlreadyExists);
-}
-
-#[test]
-fn a_cluster_goes_on_without_one_broker_and_takes_it_back() {
-    for seed in 0..6 {
-        let mut cluster = Cluster::start(seed);
-        assert_eq!(cluster.create(0, "before", 3), ErrorCode::None);
-        let gone = seed as usize % BROKERS;
-        cluster.kill(gone);
-        cluster.universe.pass(SETTLED);
-        let here = (gone + 1) % BROKERS;
-        let (leaders, brokers) = cluster.leaders(here, "before");
-        assert!(!brokers.contains(&id(gone)) && !leaders.contains(&id(gone)), "{leaders:?} of {brokers:?}");
-        assert_eq!(cluster.create(here, "meanwhile", 3), ErrorCode::None);
-        cluster.start_all();
-        cluster.universe.pass(Duration::from_secs(1));
-        let (mut leaders, brokers) = cluster.leaders(gone, "before");
-        leaders.sort_unstable();
-        assert_eq!((leaders, brokers), (vec![1, 2, 3], vec![1, 2, 3]), "seed {seed}");
-        assert_eq!(cluster.leaders(gone, "meanwhile").0.len(), 3);
-    }
-}
-
-#[test]
-fn a_broker_that_is_out_of_reach_is_told_as_fenced_to_who_asks_for_those() {
-    let mut cluster = Cluster::start(2);
-    cluster.kill(2);
-    cluster.universe.pass(SETTLED);
-    let brokers = |include_fenced_brokers| {
-        cluster.ask(0, async move |connection| {
-            let request = wire::describe_cluster::Request { include_fenced_brokers, ..Default::default() };
-            let bytes = connection.call(2, &request).await.expect("an answer");
-            let response =
-                wire::describe_cluster::Response::decode(2, &mut Reader::new(&bytes)).expect("it parses");
-            response.brokers.iter().map(|broker| (broker.broker_id, broker.is_fenced)).collect::<Vec<_>>()
-        })
-    };
-    assert_eq!(brokers(false), [(1, false), (2, false)]);
-    assert_eq!(brokers(true), [(1, false), (2, false), (3, true)]);
 }
 
 #[test]

@@ -52,6 +52,7 @@ impl Cluster {
         let node = node.expect("it starts");
         let others = (0..BROKERS).filter(|other| *other != machine);
         let peers = PeerSetup {
+            status: Default::default(),
             secret: Secret::new("known to all three"),
             incarnation: Uuid::from_u128(self.universe.random(|r| r.bits()).into()),
             brokers: others.map(|other| (node_id(other), Net::address(other))).collect(),
@@ -197,8 +198,15 @@ fn a_broker_that_is_refused_is_left_out_and_the_others_are_not() {
     let brokers = vec![(node_id(0), Net::address(0)), (node_id(1), Address { port: 1, ..Net::address(1) })];
     let secret = Secret::new("another");
     let (bootstrap, address) = (Vec::new(), Net::address(0));
-    let peers =
-        PeerSetup { secret, incarnation: Uuid::nil(), brokers, is_listed_voter: true, bootstrap, address };
+    let peers = PeerSetup {
+        status: Default::default(),
+        secret,
+        incarnation: Uuid::nil(),
+        brokers,
+        is_listed_voter: true,
+        bootstrap,
+        address,
+    };
     node.start_peers(cluster.universe.net(), 2, &peers);
     cluster.universe.pass(Duration::from_secs(10));
     assert!(node.cores[0].peers.connected().is_empty() && node.cores[0].peers.incoming_brokers().is_empty());

@@ -90,3 +90,48 @@ fn dynamic_settings_keep_the_order_of_layers_with_one_origin() {
     assert_eq!((settings.topic_defaults().retention_ms, ignored), (None, Vec::new()));
     assert_eq!(settings.with_dynamic(&map(&[]), &map(&[])), Ok(start));
 }
+
+#[test]
+fn a_dedicated_controller_opens_only_its_controller_listener() {
+    let file = [
+        ("process.roles", "controller"),
+        ("node.id", "1"),
+        ("listeners", "CONTROLLER://:9093"),
+        ("controller.listener.names", "CONTROLLER"),
+        (VOTERS, "1@one:9093"),
+    ];
+    assert!(broker(&file).unwrap_err().reason.contains("interbroker.secret"));
+    let settings = broker(&[&file[..], &[SECRET]].concat()).unwrap();
+    assert!(settings.listeners.is_empty() && settings.advertised.is_empty());
+    assert_eq!(settings.peers.unwrap().listen.address(), ":9093");
+}
+
+#[test]
+fn a_broker_only_node_derives_its_port_from_the_inter_broker_listener() {
+    let peers = |listeners| {
+        kraft(&[
+            ("process.roles", "broker"),
+            ("listeners", listeners),
+            ("advertised.listeners", "HOST://localhost:29092,PLAINTEXT://one:19092"),
+            ("listener.security.protocol.map", "HOST:PLAINTEXT,PLAINTEXT:PLAINTEXT"),
+            (VOTERS, "100@controller:9093"),
+            SECRET,
+        ])
+    };
+    let derived = peers("HOST://:9092,PLAINTEXT://:19092").unwrap().unwrap();
+    assert_eq!(derived.listen.address(), ":19192");
+    assert_eq!(derived.advertised.unwrap().to_string(), "one:19192");
+    for unusable in ["HOST://:19192,PLAINTEXT://:19092", "HOST://:9092,PLAINTEXT://:65500"] {
+        assert!(peers(unusable).unwrap_err().contains("set interbroker.listen"));
+    }
+}
+
+#[test]
+fn a_sole_voter_with_a_secret_accepts_broker_only_nodes() {
+    assert_eq!(kraft(&[(VOTERS, "1@one:9093"), SECRET]).unwrap().unwrap().listen.address(), ":9093");
+}
+
+#[test]
+fn maintenance_mode_is_refused_in_the_startup_settings() {
+    assert!(broker(&[("broker.maintenance", "true")]).unwrap_err().reason.contains("dynamically"));
+}

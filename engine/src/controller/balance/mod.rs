@@ -5,11 +5,13 @@
 //! | `cost` | the cost function that every move must reduce |
 //! | `plan` | the greedy search for moves |
 //! | `swap` | replica swaps between two brokers, for when no single move helps |
+//! | `leaders` | evening out the preferred leaders of each topic |
 //! | `steps` | grouping moves into batches, and estimating their duration |
 //!
 //! The planner needs only the brokers and sizes that the Kafka protocol reports, so it works for any Kafka cluster.
 
 mod cost;
+mod leaders;
 mod plan;
 mod steps;
 mod swap;
@@ -17,6 +19,7 @@ mod swap;
 mod tests;
 
 pub use cost::{PlacementCost, placement_cost};
+pub use leaders::spread_leaders;
 pub use plan::{PartitionMove, RebalancePlan, plan, plan_decommission};
 pub use steps::{duration, steps};
 

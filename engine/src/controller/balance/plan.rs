@@ -64,7 +64,7 @@ pub fn plan_decommission(brokers: &[PlannerBroker], partitions: &[PlannerPartiti
     build_plan(brokers, partitions, &search.partitions, stuck)
 }
 
-fn build_plan(
+pub(super) fn build_plan(
     brokers: &[PlannerBroker],
     partitions: &[PlannerPartition],
     after: &[PlannerPartition],

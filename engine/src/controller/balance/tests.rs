@@ -69,6 +69,36 @@ fn a_leaving_broker_is_drained_and_stuck_partitions_are_reported() {
 }
 
 #[test]
+fn leaders_are_spread_within_each_topic_although_the_totals_are_even() {
+    let brokers = [1, 2, 3].map(|node| broker(node, None, BrokerAvailability::Active));
+    let partitions =
+        [[1, 2, 3], [2, 3, 1], [3, 1, 2]].map(|replicas| vec![partition(&replicas, GIB); 6]).concat();
+    let topics = [["a"; 6], ["b"; 6], ["c"; 6]].concat();
+    let spread = |partitions: &[_]| spread_leaders(&brokers, partitions, &topics, plan(&brokers, partitions));
+    let after = after_plan(&partitions, &spread(&partitions));
+    for topic in after.chunks(6) {
+        assert_eq!(leader_counts(topic), [2, 2, 2]);
+    }
+    assert_eq!(spread(&after).moves, []);
+}
+
+#[test]
+fn a_decommission_ends_with_even_leaders() {
+    let mut brokers = [1, 2, 3, 4].map(|node| broker(node, None, BrokerAvailability::Active));
+    brokers[3].availability = BrokerAvailability::Leaving;
+    let partitions = [[4, 1, 2], [4, 2, 1], [3, 1, 2], [3, 2, 4], [1, 3, 4], [2, 3, 4]]
+        .map(|replicas| partition(&replicas, GIB));
+    let drained = plan_decommission(&brokers, &partitions);
+    assert_eq!(leader_counts(&after_plan(&partitions, &drained)), [1, 1, 4]);
+    let spread = spread_leaders(&brokers, &partitions, &["t"; 6], drained);
+    assert_eq!(leader_counts(&after_plan(&partitions, &spread)), [2, 2, 2]);
+}
+
+fn leader_counts(partitions: &[PlannerPartition]) -> [usize; 3] {
+    [1, 2, 3].map(|node| partitions.iter().filter(|partition| partition.replicas[0] == NodeId(node)).count())
+}
+
+#[test]
 fn a_plan_respects_disk_capacity() {
     let mut brokers = [1, 2, 3].map(|node| broker(node, None, BrokerAvailability::Active));
     brokers[0].capacity = Some(10 * GIB);

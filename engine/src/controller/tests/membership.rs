@@ -3,14 +3,17 @@
 use super::*;
 use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use crate::io::Address;
-use crate::metadata::{Broker, BrokerSession, PartitionState};
+use crate::metadata::{Broker, BrokerSession, Endpoint, PartitionState};
 
 pub(super) fn registration(node: i32, number: u128) -> BrokerRegistration {
     let (directory, incarnation) = (Uuid::from_u128(node as u128), Uuid::from_u128(number));
     BrokerRegistration {
         cluster: Uuid::from_u128(1),
         node: NodeId(node),
-        broker: Broker { rack: None, endpoints: Vec::new() },
+        broker: Broker {
+            rack: None,
+            endpoints: vec![Endpoint { name: "PLAINTEXT".into(), host: "broker".into(), port: 9092 }],
+        },
         session: BrokerSession { directory, incarnation, cores: 1, is_fenced: false },
         address: Address { host: format!("broker-{node}"), port: 9094 },
         unclean: true,

@@ -1,8 +1,10 @@
 //! Controller tests. Each decision's records are applied to the image that the decision was based on.
 
 mod alter;
+mod directories;
 mod elections;
 mod grow;
+mod leadership;
 mod membership;
 mod move_to_core;
 mod racks;
@@ -44,6 +46,7 @@ impl Cluster {
     fn apply(&mut self, records: &[MetadataRecord]) {
         let mut records = records.to_vec();
         prune_elr(&self.image, &mut records, |_| self.min_isr);
+        assign_directories(&self.image, &mut records);
         for record in &records {
             self.image.apply(record).unwrap();
         }

@@ -7,7 +7,7 @@ use super::*;
 use crate::base::{LeaderEpoch, PartitionKey};
 
 /// A cluster with one broker per item of `racks`, numbered from 1.
-fn with_racks(racks: &[&str]) -> Cluster {
+pub(super) fn with_racks(racks: &[&str]) -> Cluster {
     let mut cluster = Cluster::new(&[("node.id", "1")]);
     for (node, rack) in (1..).zip(racks) {
         let mut member = registration(node, 1);
@@ -23,7 +23,12 @@ fn cordon(cluster: &mut Cluster, node: i32) {
 }
 
 /// Creates a topic and returns the replicas of each partition.
-fn placed(cluster: &mut Cluster, name: &str, partitions: i32, replication_factor: i16) -> Vec<Vec<i32>> {
+pub(super) fn placed(
+    cluster: &mut Cluster,
+    name: &str,
+    partitions: i32,
+    replication_factor: i16,
+) -> Vec<Vec<i32>> {
     cluster.create_one(CreateTopic { replication_factor, ..topic_request(name, partitions) }).unwrap();
     let topic = cluster.image.topic(name).unwrap();
     topic.partitions.iter().map(|p| p.replicas.iter().map(|node| node.0).collect()).collect()

@@ -28,11 +28,11 @@ use uuid::Uuid;
 use super::metadata_repair::repair_metadata;
 use super::sole_voter::catch_up_sole_voter;
 use crate::base::{CoreId, LogRateLimiter, NodeId};
-use crate::controller::BrokerRegistration;
+use crate::controller::{BrokerRegistration, has_replicas};
 use crate::io::{Address, DiskError, Network, Runtime};
 use crate::metadata::{
-    Broker, BrokerSession, OpenError, QuorumMembership, ReplicaKey, belongs, bind, cluster_of, is_offered,
-    offer,
+    Broker, BrokerSession, OpenError, QuorumMembership, ReplicaKey, StoredMetadata, belongs, bind,
+    cluster_of, is_offered, offer,
 };
 use crate::node::peers::dial::{HANDSHAKE_TIMEOUT, RECONNECT_BACKOFF};
 use crate::node::peers::handshake::{PeerConnectError, accept_handshake, initiate_handshake};
@@ -72,6 +72,11 @@ pub enum MembershipError {
          interbroker.listen); to join the other brokers, start with an empty directory"
     )]
     Standalone,
+    #[error(
+        "process.roles=controller, but this node has partition replicas: restore the broker role and move them with \
+         `ringlog cluster decommission`, or start with an unused node.id and an empty data directory"
+    )]
+    ControllerHasReplicas,
 }
 
 impl Membership {
@@ -126,6 +131,10 @@ pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
     repair_metadata(runtime, disk, network, (setup, peers), handshake_identity(setup, peers)).await?;
     catch_up_sole_voter(runtime, disk, network, peers, handshake_identity(setup, peers)).await?;
     let own = own_replica_key(setup);
+    if !setup.settings.roles.is_broker() && has_replicas(&StoredMetadata::read(disk).await?.newest, own.node)
+    {
+        return Err(MembershipError::ControllerHasReplicas);
+    }
     let named = || sorted_ids(peers.brokers.iter().map(|(node, _)| *node).chain([own.node]));
     let is_initial_voter = !other_initial_voters(peers).is_empty();
     let knows_others = !peers.brokers.is_empty() || peers.other_bootstrap_servers().next().is_some();
@@ -149,16 +158,26 @@ pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
         }
         QuorumMembership::Nowhere if is_initial_voter => {
             tracing::info!(brokers = ?named(), "the data directory is empty; waiting to join the cluster of the initial voters, or for all of them to form a new one");
+            peers.status.set("waiting for all initial voters to start, in order to create the cluster");
             let formed = bootstrap_cluster(runtime, disk, network, setup, peers).await?;
             bind(disk, &formed.1).await?;
             formed
         }
         QuorumMembership::Nowhere if joins => {
-            let cluster = find_existing_cluster(runtime, network, setup, peers).await;
+            peers.status.set(
+                "waiting to join an existing cluster (to create a new one, list its first nodes in \
+                 controller.quorum.voters on each of them)",
+            );
+            let find = pin!(find_existing_cluster(runtime, network, setup, peers));
+            let cluster =
+                select(find, pin!(refuse_peers(runtime, network, setup, peers))).await.factor_first().0;
             bind(disk, &[]).await?;
             (cluster, Vec::new())
         }
         QuorumMembership::Nowhere => {
+            peers
+                .status
+                .set("checking whether an existing cluster expects this node, before creating a new one");
             let existing = runtime.limited(DISCOVERY_WINDOW, discover(runtime, network, setup, peers)).await;
             let voters = if existing.is_some() { Vec::new() } else { vec![own] };
             bind(disk, &voters).await?;
@@ -305,14 +324,33 @@ async fn find_existing_cluster<R: Runtime, N: Network>(
     let all: Vec<(Option<NodeId>, &Address)> =
         named.chain(peers.other_bootstrap_servers().map(|address| (None, address))).collect();
     tracing::info!("the data directory is empty; contacting the configured brokers to join their cluster");
-    loop {
-        let probes =
-            all.iter().map(|target| Box::pin(probe_broker(runtime, network, &myself, peers, *target)));
-        let (remote, _, _) = futures_util::future::select_all(probes).await;
-        if let Some(cluster) = remote.cluster {
-            return cluster;
+    let myself = &myself;
+    let until_member = |target| async move {
+        loop {
+            if let Some(cluster) = probe_broker(runtime, network, myself, peers, target).await.cluster {
+                return cluster;
+            }
+            peers.status.set_peer_error(target.1, &HandshakeRefusal::Starting);
+            runtime.sleep(RECONNECT_BACKOFF).await;
         }
-        runtime.sleep(RECONNECT_BACKOFF).await;
+    };
+    select_all(all.into_iter().map(|target| Box::pin(until_member(target)))).await.0
+}
+
+/// Responds to other nodes that this one has no cluster yet, so that they do not report a timeout. Never returns.
+async fn refuse_peers<R: Runtime, N: Network, T>(
+    runtime: &R,
+    network: &N,
+    setup: &Setup,
+    peers: &PeerSetup,
+) -> T {
+    let (myself, log_limiter) = (handshake_identity(setup, peers), LogRateLimiter::default());
+    let screen = async |_: &ConnectingBroker| Some(HandshakeRefusal::Starting);
+    loop {
+        let link = network.accept().await;
+        let (acceptor, own) = (InboundHandshake::new(runtime.random_id()), (&myself, &peers.secret));
+        let handshake = accept_handshake(&link, acceptor, own, &screen, &log_limiter, runtime.monotonic());
+        runtime.limited(HANDSHAKE_TIMEOUT, handshake).await;
     }
 }
 
@@ -324,7 +362,6 @@ async fn probe_broker<R: Runtime, N: Network>(
     peers: &PeerSetup,
     (node, address): (Option<NodeId>, &Address),
 ) -> AcceptingBroker {
-    let mut last_error = None;
     loop {
         // Connection number 0 marks a probe. Regular connections are numbered from 1.
         let (connection, nonce) = (0, runtime.random_id());
@@ -333,11 +370,13 @@ async fn probe_broker<R: Runtime, N: Network>(
             OutboundHandshake::new(myself, peers.secret.clone(), CoreId(0), connection, target, nonce);
         let handshake = initiate_handshake(network, address, initiator);
         match runtime.limited(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or(Err(PeerConnectError::TimedOut)) {
-            Ok((_, remote)) => return remote,
-            Err(error) if last_error.as_ref() != Some(&error) => {
+            Ok((_, remote)) => {
+                peers.status.clear_peer_error(address);
+                return remote;
+            }
+            Err(error) if peers.status.set_peer_error(address, &error) => {
                 let broker = node.map(|node| node.0);
                 tracing::info!(broker, %address, "waiting for another broker: {error}");
-                last_error = Some(error);
             }
             Err(_) => {}
         }

@@ -50,6 +50,9 @@ pub(super) async fn repair_metadata<R: Runtime, N: Network>(
         verified => return verified,
     };
     tracing::error!(%error, "local metadata is corrupt; requesting a copy from the active controller");
+    peers
+        .status
+        .set(format!("waiting for the active controller to replace corrupt local metadata ({error})"));
     let configured = peers.brokers.iter().map(|(_, address)| address).chain(peers.other_bootstrap_servers());
     let sources = RefCell::new(configured.cloned().collect());
     let repair = Repair { runtime, network, setup, peers, myself, sources };

@@ -38,6 +38,7 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
     if stored.newest.voters().is_some_and(|set| set.all() != [own]) {
         return Ok(());
     }
+    peers.status.set("checking whether another broker has later metadata than this sole voter");
     let local = &stored.newest;
     // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial
     // voter.

@@ -6,9 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::state::ClusterController;
-use crate::controller::{ControllerContext, complete_reassignments, raise_replication};
+use crate::controller::{ControllerContext, complete_reassignments, live_brokers, raise_replication};
 use crate::io::Runtime;
-use crate::metadata::MetadataRecord;
+use crate::metadata::{Broker, Image, MetadataRecord};
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::node::quorum::change_log::ChangeCause;
 
@@ -16,11 +16,11 @@ use crate::node::quorum::change_log::ChangeCause;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> ClusterController<R> {
-    /// Advances reassignments while this broker is the active controller. Runs on core 0 until the task is stopped.
+    /// Advances reassignments. Runs on core 0 until the task is stopped.
     pub(in crate::node) async fn run_reassignments(self: Rc<Self>) {
         loop {
             let metadata_applied = self.context.metadata_applied.wait();
-            if self.quorum.is_leader() && !self.reassignment_records(&self.context.catalog()).is_empty() {
+            if !self.reassignment_records(&self.context.catalog()).is_empty() {
                 let controller = self.clone();
                 let result = self
                     .quorum
@@ -38,14 +38,24 @@ impl<R: Runtime> ClusterController<R> {
         }
     }
 
+    /// The replication factors of the internal topics are broker settings, which a dedicated controller usually lacks.
+    /// The first live broker then acts in its place.
+    fn sizes_internal_topics(&self, image: &Image) -> bool {
+        let controller = self.quorum.leader().and_then(|leader| image.broker(leader));
+        if controller.is_some_and(Broker::is_dedicated_controller) {
+            return live_brokers(image).next() == Some(self.context.node.id);
+        }
+        self.quorum.is_leader() && self.context.node.settings.roles.is_broker()
+    }
+
     fn reassignment_records(&self, catalog: &Catalog) -> Vec<MetadataRecord> {
         let context = ControllerContext {
             image: catalog.image(),
             settings: catalog.broker(),
             cores: self.context.node.cores,
         };
-        let finished = complete_reassignments(context);
-        if !finished.is_empty() {
+        let finished = if self.quorum.is_leader() { complete_reassignments(context) } else { Vec::new() };
+        if !finished.is_empty() || !self.sizes_internal_topics(catalog.image()) {
             return finished;
         }
         let broker = catalog.broker();

@@ -38,7 +38,7 @@ impl<R: Runtime> ClusterController<R> {
         loop {
             self.context.runtime.sleep(POLL_INTERVAL).await;
             let now = self.context.monotonic();
-            let (may_vote, end) = (self.context.catalog().broker().joins_quorum, self.quorum.applied_index());
+            let (may_vote, end) = (self.may_vote(), self.quorum.applied_index());
             if let Some(leader) = self.quorum.leader().filter(|leader| *leader != self.context.node.id) {
                 // A lost report is repeated in the next round.
                 let _ = self.peers.send(leader, RpcMessage::Candidacy { may_vote, end }.encode());
@@ -65,6 +65,14 @@ impl<R: Runtime> ClusterController<R> {
                 self.quorum.change_voter_set(next).await;
             }
         }
+    }
+
+    /// A node without the controller role is never promoted. If the operator made it a voter, it may regain that vote
+    /// after a disk replacement.
+    fn may_vote(&self) -> bool {
+        let node = &self.context.node;
+        node.settings.joins_quorum
+            && (node.settings.roles.is_controller() || self.quorum.voter_nodes().contains(&node.id))
     }
 
     /// The voter set that should replace `voters`, or `None` if no change is due.

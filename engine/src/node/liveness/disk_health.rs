@@ -1,6 +1,8 @@
 //! Reports a failed, slow or full disk to the other brokers. They cannot detect it themselves, because the process and
 //! its connections stay up. A broker also gives up leadership of individual partitions that it cannot write.
 //!
+//! The disk here is that of the metadata directory. Other log directories are handled [individually](super::log_dirs).
+//!
 //! - **Failed disk:** the broker is [fenced](super::sessions), even if partitions go offline as a result.
 //! - **Slow disk:** other in-sync replicas take over its leaderships. It leaves each ISR that has two other members, or
 //!   as many as the topic requires.
@@ -17,7 +19,7 @@ use uuid::Uuid;
 
 use super::state::BrokerLiveness;
 use crate::base::{CoreId, Instant, NodeId, PartitionKey};
-use crate::controller::{slow_leader_records, unwritable_leader_records};
+use crate::controller::{handover_records, unwritable_leader_records};
 use crate::io::Runtime;
 use crate::node::catalog::Catalog;
 use crate::node::peers::rpc_message::RpcMessage;
@@ -49,7 +51,7 @@ const RECOVERY_PERIOD_MAX: Duration = Duration::from_mins(10);
 
 /// Detects a slow disk. It triggers immediately but recovers slowly, so that leadership does not flap.
 #[derive(Clone, Copy, Debug)]
-struct SlowDiskDetector {
+pub(super) struct SlowDiskDetector {
     /// The write latency at which the disk counts as slow.
     slow_after: Duration,
     is_slow: bool,
@@ -70,7 +72,7 @@ impl SlowDiskDetector {
     }
 
     /// Takes the age of the oldest in-flight journal frame, and returns whether the disk is slow.
-    fn observe(&mut self, now: Instant, latency: Duration) -> bool {
+    pub(super) fn observe(&mut self, now: Instant, latency: Duration) -> bool {
         let healthy_for = now.since(self.last_slow_at);
         if !self.is_slow && latency >= self.slow_after {
             let is_relapse =
@@ -91,7 +93,38 @@ impl SlowDiskDetector {
     }
 }
 
+/// The worst state among the shards of a log directory.
+#[derive(Default)]
+pub(super) struct DirectoryProbe {
+    pub(super) is_offline: bool,
+    pub(super) is_full: bool,
+    /// The age of the oldest journal frame in flight.
+    pub(super) latency: Duration,
+}
+
 impl<R: Runtime> BrokerLiveness<R> {
+    pub(super) fn slow_disk_detector(&self) -> SlowDiskDetector {
+        // A slow follower leaves the ISR at once, which must not undercut the lag that the operator allows.
+        let liveness = self.context.node.settings.liveness;
+        let slow_after =
+            if liveness.is_replica_lag_set { liveness.replica_lag_max.max(SLOW_AFTER) } else { SLOW_AFTER };
+        SlowDiskDetector::new(slow_after)
+    }
+
+    pub(super) async fn probe_directory(&self, index: usize) -> DirectoryProbe {
+        let mut worst = DirectoryProbe::default();
+        for core in self.context.node.log_dirs.cores(index) {
+            let probe = |shard: Shard<R::Disk>| async move {
+                (shard.is_offline(), shard.journal().oldest_frame_age(), shard.space().space_level())
+            };
+            let (is_offline, latency, space) = self.context.call_shard(core, probe).await;
+            worst.is_offline |= is_offline;
+            worst.is_full |= space != SpaceLevel::Plenty;
+            worst.latency = worst.latency.max(latency);
+        }
+        worst
+    }
+
     /// Reports to the other brokers while a core's journal is offline, the disk is slow or full, or the metadata cannot
     /// be persisted. Runs on core 0 until the task is stopped.
     pub(in crate::node) async fn report_disk_health(self: Rc<Self>) {
@@ -101,29 +134,17 @@ impl<R: Runtime> BrokerLiveness<R> {
                 let _ = self.peers.send(other, RpcMessage::DiskProblem { is_slow }.encode());
             }
         };
-        // A slow follower leaves the ISR at once, which must not undercut the lag that the operator allows.
-        let liveness = self.context.node.settings.liveness;
-        let slow_after =
-            if liveness.is_replica_lag_set { liveness.replica_lag_max.max(SLOW_AFTER) } else { SLOW_AFTER };
-        let (mut detector, mut has_reported) = (SlowDiskDetector::new(slow_after), false);
+        let (mut detector, mut has_reported) = (self.slow_disk_detector(), false);
         loop {
             self.context.runtime.sleep(DISK_CHECK_INTERVAL).await;
             let is_stalled = |since| self.context.monotonic().since(since) > METADATA_STALL_MAX;
-            let (mut has_failed, mut latency) =
-                (self.quorum.stalled_since().is_some_and(is_stalled), Duration::ZERO);
+            let mut has_failed = self.quorum.stalled_since().is_some_and(is_stalled);
             if has_failed && self.quorum.leader() == Some(self.context.node.id) {
                 // Resign as active controller: this broker's metadata is stale, and its successor must fence it.
                 let _ = self.quorum.with_voter(|voter| voter.transfer_leadership()).await;
             }
-            let mut is_full = false;
-            for core in (0..self.context.node.cores).map(CoreId) {
-                let probe = |shard: Shard<R::Disk>| async move {
-                    (shard.is_offline(), shard.journal().oldest_frame_age(), shard.space().space_level())
-                };
-                let (is_offline, longest, space) = self.context.call_shard(core, probe).await;
-                (has_failed, latency) = (has_failed || is_offline, latency.max(longest));
-                is_full |= space != SpaceLevel::Plenty;
-            }
+            let DirectoryProbe { is_offline, is_full, latency } = self.probe_directory(0).await;
+            has_failed |= is_offline;
             if is_full {
                 self.report_full_disk();
             }
@@ -273,7 +294,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         node: NodeId,
         may_lead: impl Fn(NodeId) -> bool,
     ) {
-        if slow_leader_records(self.context.catalog().image(), node, &may_lead).is_empty() {
+        if handover_records(self.context.catalog().image(), node, &may_lead).is_empty() {
             return;
         }
         let disk = if self.has_full_disk(node) { "full" } else { "slow" };
@@ -281,7 +302,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         let result = self
             .quorum
             .commit_change(ChangeCause::DegradedDisk(node), |catalog| {
-                (slow_leader_records(catalog.image(), node, &may_lead), ())
+                (handover_records(catalog.image(), node, &may_lead), ())
             })
             .await;
         if let Err(error) = result {

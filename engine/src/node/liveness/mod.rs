@@ -6,10 +6,16 @@
 //! | `sessions` | broker registration, fencing and preferred leader election |
 //! | `unflushed` | tracking topics that may have unflushed acknowledged records |
 //! | `reachability` | detecting that the voters cannot connect to this broker |
+//! | `maintenance` | moving leadership off brokers in maintenance mode |
+//! | `registration_status` | the reason that a starting node has not registered |
 //! | `disk_health` | reporting a failed, slow or full disk |
+//! | `log_dirs` | publishing the health of each log directory |
 
 pub(crate) mod disk_health;
+mod log_dirs;
+mod maintenance;
 mod reachability;
+mod registration_status;
 mod sessions;
 pub(crate) mod state;
 mod unflushed;

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | process killed | its connections close and are not reopened | `broker.session.timeout.ms` |
 //! | host or network failure, frozen process | a connection times out in either direction | 2 s more |
-//! | disk fails or hangs for 30 s, on any core | the broker [reports it](super::disk_health) | [`FAILED_DISK_GRACE`] |
+//! | the metadata directory fails or hangs for 30 s | the broker [reports it](super::disk_health) | [`FAILED_DISK_GRACE`] |
 //! | controlled shutdown | the broker fences itself | immediately |
 //!
 //! A leaderless partition gets a leader by [election](crate::node::controller). Leadership also [moves
@@ -105,14 +105,19 @@ impl<R: Runtime> BrokerLiveness<R> {
         let relaxed = stored.topics().filter(|entry| entry.settings.is_relaxed());
         was_relaxed.extend(relaxed.map(|entry| entry.topic.id));
         drop(stored);
-        let mut last_error = None;
         loop {
             let metadata_applied = self.context.metadata_applied.wait();
             let next = |catalog: &Catalog| {
+                let mut directories = Vec::new();
                 if catalog.image().incarnation(registration.node) != Some(registration.session.incarnation) {
                     let offline = quarantine_records(catalog.image(), registration.node, &quarantined);
                     if !offline.is_empty() {
                         return offline;
+                    }
+                    directories = self.startup_directory_records(catalog.image());
+                    // A new broker's directories are instead committed together with its registration.
+                    if !directories.is_empty() && catalog.image().broker(registration.node).is_some() {
+                        return directories;
                     }
                 }
                 let is_relaxed = |id| {
@@ -127,9 +132,14 @@ impl<R: Runtime> BrokerLiveness<R> {
                         || incomplete.contains(&key)
                         || registration.unclean && is_relaxed(key.topic)
                 };
-                register_records(catalog.image(), &registration, may_be_incomplete, |node| {
-                    self.is_broker_available(node)
-                })
+                let mut records =
+                    register_records(catalog.image(), &registration, may_be_incomplete, |node| {
+                        self.is_broker_available(node)
+                    });
+                records
+                    .extend(crate::metadata::cluster_name::initial_record(catalog.image(), catalog.broker()));
+                records.extend(directories);
+                records
             };
             let is_registered = next(&self.context.catalog()).is_empty();
             if is_registered || self.is_shutting_down.get() || self.has_failed_disk(self.context.node.id) {
@@ -142,9 +152,8 @@ impl<R: Runtime> BrokerLiveness<R> {
                 .await;
             if let Err(error) = registered {
                 // Log only when the cause changes, because an outage can last for days.
-                if last_error.as_ref() != Some(&error) {
+                if self.registration_error.replace(Some(error.clone())).as_ref() != Some(&error) {
                     tracing::warn!("failed to register this broker with the cluster, retrying: {error}");
-                    last_error = Some(error);
                 }
                 self.context.runtime.sleep(RETRY_BACKOFF).await;
             }

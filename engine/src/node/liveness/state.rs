@@ -10,6 +10,7 @@ use crate::base::{Instant, NodeId};
 use crate::io::Runtime;
 use crate::node::context::CoreContext;
 use crate::node::peers::queues::PeerRpc;
+use crate::node::quorum::error::ControlError;
 use crate::node::quorum::state::MetadataQuorum;
 use crate::node::replicas::state::ReplicaManager;
 
@@ -26,6 +27,8 @@ pub(in crate::node) struct BrokerLiveness<R: Runtime> {
     pub(super) full_disks: RefCell<BTreeMap<NodeId, Instant>>,
     /// Whether this broker is in controlled shutdown and wants to be fenced.
     pub(super) is_shutting_down: Cell<bool>,
+    /// The error of the latest failed registration.
+    pub(super) registration_error: RefCell<Option<ControlError>>,
 }
 
 impl<R: Runtime> BrokerLiveness<R> {
@@ -45,6 +48,7 @@ impl<R: Runtime> BrokerLiveness<R> {
             failed_disks: RefCell::default(),
             full_disks: RefCell::default(),
             is_shutting_down: Cell::default(),
+            registration_error: RefCell::default(),
         })
     }
 

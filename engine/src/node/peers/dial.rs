@@ -87,6 +87,7 @@ impl<R: Runtime> PeerRpc<R> {
                 .unwrap_or(Err(PeerConnectError::TimedOut))
             {
                 Ok((link, remote)) => {
+                    setup.status.clear_peer_error(&address);
                     if (self.context.id, core) == (CoreId(0), CoreId(0)) {
                         tracing::info!(broker = node.0, %address, "connected to another broker");
                     }
@@ -114,6 +115,7 @@ impl<R: Runtime> PeerRpc<R> {
                 }
                 Err(error) => {
                     failures += 1;
+                    setup.status.set_peer_error(&address, &error);
                     if matches!(
                         error,
                         PeerConnectError::Handshake(HandshakeError::Refused(HandshakeRefusal::Duplicate(_)))

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::dial::HANDSHAKE_TIMEOUT;
-use super::handshake::initiate_handshake;
+use super::handshake::{PeerConnectError, initiate_handshake};
 use super::queues::{PeerRpc, PeerSetup};
 use crate::base::{CoreId, NodeId};
 use crate::io::{Address, Network, Runtime};
@@ -86,10 +86,12 @@ impl<R: Runtime> PeerRpc<R> {
                     nonce,
                 );
                 let handshake = initiate_handshake(&network, address, initiator);
-                if let Some(Ok((_, remote))) =
-                    self.context.runtime.limited(HANDSHAKE_TIMEOUT, handshake).await
-                {
-                    self.record_peer_address(remote.node, address.clone());
+                let result = self.context.runtime.limited(HANDSHAKE_TIMEOUT, handshake).await;
+                match result.unwrap_or(Err(PeerConnectError::TimedOut)) {
+                    Ok((_, remote)) => self.record_peer_address(remote.node, address.clone()),
+                    Err(error) => {
+                        setup.status.set_peer_error(address, &error);
+                    }
                 }
             }
             self.context.runtime.sleep(PROBE_INTERVAL).await;

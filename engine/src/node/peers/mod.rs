@@ -8,6 +8,7 @@
 //! | `discovery` | the addresses of other brokers |
 //! | `accept` | accepting connections and routing each to its core |
 //! | `identity` | conflicts between two processes with the same broker id |
+//! | `startup_status` | the reason that a starting node is waiting for its peers |
 //! | `transport` | framing, acknowledgements and detection of dead connections |
 //! | `metadata_response` | encoding metadata fetch responses from shared buffers |
 //! | `request` | sending a request and waiting for its response |
@@ -15,6 +16,7 @@
 //! | `rpc_message` | the inter-broker messages and their format |
 //! | `rpc_codec` | encoding and decoding messages |
 //! | `log_report` | encoding log reports |
+//! | `lag_query` | consumer lag queries and their encoding |
 //!
 //! Each connection carries messages in one direction: the connecting broker sends, and the accepting broker
 //! acknowledges. Two brokers that connect to each other at the same time therefore need not agree on which connection
@@ -25,6 +27,7 @@ pub(crate) mod dial;
 mod discovery;
 pub(crate) mod handshake;
 pub(crate) mod identity;
+pub(crate) mod lag_query;
 pub(crate) mod log_report;
 pub(crate) mod metadata_response;
 pub(crate) mod pending;
@@ -32,4 +35,5 @@ pub(crate) mod queues;
 mod request;
 mod rpc_codec;
 pub(crate) mod rpc_message;
+pub(super) mod startup_status;
 pub(crate) mod transport;

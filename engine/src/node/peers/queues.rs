@@ -8,6 +8,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::pending::PendingRequests;
+use super::startup_status::StartupStatus;
 use crate::base::{CoreId, Instant, NodeId, Signal};
 use crate::io::{Address, Runtime};
 use crate::node::context::CoreContext;
@@ -31,6 +32,8 @@ pub struct PeerSetup {
     pub bootstrap: Vec<Address>,
     /// This broker's advertised inter-broker address.
     pub address: Address,
+    /// Receives the reason while startup waits for other nodes.
+    pub status: StartupStatus,
 }
 
 impl PeerSetup {

@@ -15,6 +15,8 @@ pub(in crate::node) enum ChangeCause {
     Registration(NodeId),
     #[error("broker {} is shutting down", .0.0)]
     Shutdown(NodeId),
+    #[error("broker {} is in maintenance mode", .0.0)]
+    Maintenance(NodeId),
     #[error("broker {} is unreachable or cannot write", .0.0)]
     Fenced(NodeId),
     #[error("broker {} cannot write the partition", .0.0)]
@@ -23,6 +25,8 @@ pub(in crate::node) enum ChangeCause {
     DataLoss(NodeId),
     #[error("the disk of broker {} is slow or full", .0.0)]
     DegradedDisk(NodeId),
+    #[error("a log directory of broker {} changed state", .0.0)]
+    LogDirectory(NodeId),
     #[error("the replica on broker {} is corrupt", .0.0)]
     Corrupt(NodeId),
     #[error("a follower caught up or is lagging")]

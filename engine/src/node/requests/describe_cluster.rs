@@ -10,7 +10,7 @@ use super::call::{ApiCall, RequestError};
 use super::operations;
 use crate::base::NodeId;
 use crate::io::Runtime;
-use crate::metadata::{CLUSTER_NAME, Operation, ResourceType};
+use crate::metadata::{CLUSTER_NAME, Image, Operation, ResourceType};
 use crate::node::view::NodeAddress;
 
 pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -18,14 +18,14 @@ pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestE
     let catalog = call.core.catalog();
     let mut response = Response {
         endpoint_type: request.endpoint_type,
-        cluster_id: Cow::Owned(call.core.node.cluster_name()),
+        cluster_id: Cow::Owned(call.core.cluster_name()),
         controller_id: call.view().controller(),
         ..Response::default()
     };
+    let is_extended = request.ringlog_include_cores
+        && call.permit().allows(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
     if request.endpoint_type == ENDPOINT_BROKER {
-        let include_cores = request.ringlog_include_cores
-            && call.permit().allows(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
-        let leader_counts = &if include_cores { catalog.image().leads_by_core() } else { BTreeMap::new() };
+        let leader_counts = &if is_extended { catalog.image().leads_by_core() } else { BTreeMap::new() };
         let to_broker = |is_fenced| {
             move |b: NodeAddress| Broker {
                 broker_id: b.id,
@@ -49,6 +49,8 @@ pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestE
             request.include_cluster_authorized_operations,
             operations::authorized_on_cluster(&call.permit()),
         );
+    } else if request.endpoint_type == ENDPOINT_CONTROLLER && is_extended {
+        response.brokers = dedicated_controllers(catalog.image());
     } else if request.endpoint_type == ENDPOINT_CONTROLLER {
         response.error_code = ErrorCode::MismatchedEndpointType;
         response.error_message =
@@ -59,4 +61,21 @@ pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestE
     }
     call.respond(&response);
     Ok(())
+}
+
+/// Dedicated controllers do not serve the Kafka protocol, so Ringlog's tools ask a broker about them.
+fn dedicated_controllers(image: &Image) -> Vec<Broker<'_>> {
+    let controllers = image.brokers().filter(|(_, broker)| broker.is_dedicated_controller());
+    let described = controllers.filter_map(|(node, controller)| {
+        let address = image.address(node)?;
+        Some(Broker {
+            broker_id: node.0,
+            host: address.host.as_str().into(),
+            port: address.port.into(),
+            rack: controller.rack.as_deref().map(Cow::Borrowed),
+            is_fenced: !image.is_live(node),
+            ..Broker::default()
+        })
+    });
+    described.collect()
 }

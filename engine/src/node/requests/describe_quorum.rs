@@ -93,6 +93,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             port: other.port,
         }],
     }));
+    let controllers =
+        catalog.image().brokers().filter(|(id, broker)| broker.is_dedicated_controller() && is_voter(id.0));
+    nodes.extend(controllers.filter_map(|(id, _)| {
+        let address = catalog.image().address(id)?;
+        let listener =
+            Listener { name: "CONTROLLER".into(), host: address.host.as_str().into(), port: address.port };
+        Some(Node { node_id: id.0, listeners: vec![listener] })
+    }));
     let response = Response { topics: topics.collect(), nodes, ..Response::default() };
     call.respond(&response);
     Ok(())

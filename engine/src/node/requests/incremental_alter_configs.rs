@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use wire::ErrorCode;
+use wire::describe_configs::RESOURCE_BROKER;
 use wire::incremental_alter_configs::{
     AlterableConfig, OPERATION_APPEND, OPERATION_DELETE, OPERATION_SET, OPERATION_SUBTRACT, Request,
     Resource, ResourceResult, Response,
@@ -10,6 +11,7 @@ use wire::incremental_alter_configs::{
 
 use super::call::{ApiCall, RequestError};
 use super::config_resource::{alter, authorize, resolve_target};
+use crate::base::NodeId;
 use crate::config::AlterOp;
 use crate::controller::{AlterTarget, Alteration};
 use crate::io::Runtime;
@@ -39,9 +41,15 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
 }
 
 fn parse_resource(resource: &Resource<'_>, node: &Node) -> Result<(AlterTarget, Alteration), ApiError> {
-    let target = resolve_target(resource.resource_type, resource.resource_name, node)?;
+    let target = resolve_target(resource.resource_type, resource.resource_name, node);
     let ops = resource.configs.iter().map(parse_operation).collect::<Result<_, _>>()?;
-    Ok((target, Alteration::Incremental(ops)))
+    let alteration = Alteration::Incremental(ops);
+    let allows_other_broker = resource.resource_type == RESOURCE_BROKER && alteration.is_maintenance_only();
+    let target = match (target, resource.resource_name.parse()) {
+        (Err(_), Ok(id)) if allows_other_broker => AlterTarget::Broker(NodeId(id)),
+        (target, _) => target?,
+    };
+    Ok((target, alteration))
 }
 
 fn parse_operation(config: &AlterableConfig<'_>) -> Result<(String, AlterOp), ApiError> {

@@ -43,7 +43,8 @@ pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestE
         list(RESOURCE_GROUP, catalog.image().group_configs().keys().cloned().collect());
     }
     for resource_type in [RESOURCE_BROKER_LOGGER, RESOURCE_BROKER].into_iter().filter(|&t| is_requested(t)) {
-        list(resource_type, catalog.image().brokers().map(|(id, _)| id.0.to_string()).collect());
+        let brokers = catalog.image().brokers().filter(|(_, broker)| !broker.is_dedicated_controller());
+        list(resource_type, brokers.map(|(id, _)| id.0.to_string()).collect());
     }
     if is_requested(RESOURCE_TOPIC) {
         list(RESOURCE_TOPIC, catalog.image().topics().map(|t| t.name.clone()).collect());

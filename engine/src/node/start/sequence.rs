@@ -50,25 +50,27 @@ pub struct ClusterArgs<'a, N> {
     pub registration: BrokerRegistration,
 }
 
-/// Finds the cluster, unless `cluster` is `None`, and opens the metadata.
+/// Finds the cluster, unless `cluster` is `None`, and opens the metadata. `disks` has one entry per
+/// [log directory](Setup::log_dirs) that has cores, in the same order.
 ///
 /// # Errors
 /// Fails if the data directory is unusable, or if `stopped` completes during the wait for other brokers.
 pub async fn boot_broker<R: Runtime, N: Network>(
     runtime: &R,
-    disk: &R::Disk,
+    disks: &[R::Disk],
     setup: &Setup,
     cluster: Option<(&N, &PeerSetup)>,
     stopped: impl Future,
 ) -> Result<Booted<R::Disk>, StartupError> {
     let membership = match cluster {
         Some((network, peers)) => {
-            unless(stopped, find_cluster(runtime, disk, network, setup, peers)).await??
+            let find = Box::pin(find_cluster(runtime, &disks[0], network, setup, peers));
+            unless(stopped, peers.status.report_during(runtime, find)).await??
         }
         None => Membership::standalone(setup),
     };
     let registration = cluster.map(|(_, peers)| membership.registration(setup, peers));
-    Ok(boot(setup, &membership, registration, disk, runtime.now()).await?)
+    Ok(boot(setup, &membership, registration, disks, runtime.now()).await?)
 }
 
 /// Starts the cores of the calling thread: one in the server, all of them in the simulator. When it returns, they can
@@ -101,10 +103,36 @@ pub async fn start_cores<R: Runtime, N: Network>(
         }
         let registered = async {
             for core in cores {
-                core.context.until_registered(&registration.session).await;
+                if core.id == CoreId(0) {
+                    core.liveness().report_until_registered(&registration, &peers.status).await;
+                } else {
+                    core.context.until_registered(&registration.session).await;
+                }
             }
         };
         unless(stopped, registered).await?;
+    }
+    for (core, tasks) in cores.iter().zip(&mut tasks).filter(|(core, _)| core.id == CoreId(0)) {
+        if !setup.read_only && core.node.uses_several_directories(core.catalog().image()) {
+            tasks.push(core.runtime.start(core.liveness().clone().watch_log_dirs()));
+        }
+    }
+    if let Some((actual, configured)) =
+        first.map(|core| core.cluster_name()).zip(crate::metadata::cluster_name::configured(&setup.settings))
+        && actual != configured
+    {
+        tracing::warn!(
+            actual,
+            configured,
+            "cluster.id (CLUSTER_ID) is ignored because the cluster was created with another ID"
+        );
+    }
+    for core in cores.iter().filter(|core| core.node.log_dirs.len() > 1 && !setup.read_only) {
+        // Both need current metadata. They are not cancelled at shutdown, because a move holds locks across awaits.
+        core.runtime.spawn(core.mover.clone().remove_stray_replicas());
+        if core.id == CoreId(0) {
+            core.runtime.spawn(core.directory_mover().clone().run());
+        }
     }
     if let Some(core) = first.filter(|_| !users.is_empty()) {
         core.metadata.add_bootstrap_users(users.clone()).await?;

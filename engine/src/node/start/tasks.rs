@@ -38,8 +38,11 @@ impl<R: Runtime> Core<R> {
             self.runtime.start(self.replicas.clone().run_isr_maintenance()),
             self.runtime.start(self.repair.clone().run_replica_repair()),
             self.runtime.start(self.clone().resolve_quarantine(registration.session)),
-            self.runtime.start(self.mover.clone().remove_stray_replicas()),
         ];
+        // With several log directories, `start_cores` starts this after the registration.
+        if self.node.log_dirs.len() == 1 {
+            tasks.push(self.runtime.start(self.mover.clone().remove_stray_replicas()));
+        }
         if self.id == CoreId(0) {
             tasks.extend(self.start_quorum(registration));
         }
@@ -68,6 +71,7 @@ impl<R: Runtime> Core<R> {
             self.runtime.start(self.controller().clone().run_unclean_elections()),
             self.runtime.start(self.liveness().clone().report_disk_health()),
             self.runtime.start(self.liveness().clone().watch_reachability()),
+            self.runtime.start(self.liveness().clone().run_maintenance()),
             self.runtime.start(self.controller().clone().run_reassignments()),
             self.runtime.start(self.liveness().clone().resign_unwritable_partitions()),
         ]
@@ -81,17 +85,18 @@ impl<R: Runtime> Core<R> {
 }
 
 /// Returns the tick callback that passes broker-wide state to the shard: whether the broker is idle, and the status of
-/// the data directory.
+/// its log directory. Losing the metadata directory stops every shard.
 fn on_tick<R: Runtime>(core: Rc<Core<R>>, setup: Setup) -> impl FnMut(Now) {
     let mut durable = core.shard.durable();
+    let status = core.node.log_dirs.of_core(core.id).status.clone();
     move |now| {
         if std::mem::replace(&mut durable, core.shard.durable()) != durable {
             setup.last_write.record(now.mono);
         }
         core.shard.recycler().set_quiet(setup.last_write.is_idle(now.mono));
-        if core.node.directory_status.lost_reason().is_some() {
+        if status.lost_reason().or(core.node.directory_status.lost_reason()).is_some() {
             core.shard.mark_directory_lost();
         }
-        core.shard.health().set_file_system_read_only(core.node.directory_status.is_read_only());
+        core.shard.health().set_file_system_read_only(status.is_read_only());
     }
 }

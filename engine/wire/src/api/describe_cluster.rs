@@ -21,7 +21,8 @@ message! {
         2.. => include_fenced_brokers: bool;
     }
     tags {
-        /// Ours, under a tag far from Kafka's, which passes over it: whether what each core leads is wanted.
+        /// A Ringlog extension that Kafka ignores. It requests the leader count of each core or, with
+        /// [`ENDPOINT_CONTROLLER`], the dedicated controllers.
         10_000, 0.. => ringlog_include_cores: bool;
     }
 }

@@ -32,6 +32,10 @@ pub(in crate::cli) struct AddArgs {
 pub(in crate::cli) fn run(cluster: &mut Cluster, args: &AddArgs, look: OutputFormat) -> anyhow::Result<u8> {
     let (node, stop) = (args.node, perf::stop::on_signal()?);
     let give_up = Instant::now() + Duration::from_secs(args.wait.into());
+    anyhow::ensure!(
+        !cluster.dedicated_controllers()?.contains_key(&node),
+        "node {node} is a dedicated controller, which has already joined and hosts no replicas"
+    );
     let how = format!("start it with `ringlog cluster join HOST:PORT --id {node} …`");
     if !cluster.members.contains_key(&node) && args.wait > 0 {
         eprintln!("waiting for broker {node}: {how}");

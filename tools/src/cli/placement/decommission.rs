@@ -56,9 +56,13 @@ pub(in crate::cli) fn run(
     let stop = perf::stop::on_signal()?;
     let first = patiently(cluster, |cluster| survey(cluster, Some(leaving)))?;
     if first.members.iter().all(|member| member.node != NodeId(node)) {
+        anyhow::ensure!(
+            !cluster.dedicated_controllers()?.contains_key(&node),
+            "node {node} is a dedicated controller and has no replicas: stop it, then run `ringlog cluster remove {node}`"
+        );
         anyhow::bail!("there is no broker {node}");
     }
-    let plan = plan_decommission(&first.members, &first.holdings);
+    let plan = first.plan(plan_decommission);
     check(&first, &plan, node)?;
     let planned = PlanSummary { survey: &first, moves: &plan.moves, rate };
     if !look.is_json() {
@@ -112,13 +116,11 @@ fn empty(
             return Ok(PlanOutcome::Stopped);
         }
         let survey = patiently(cluster, |cluster| survey(cluster, Some(leaving)))?;
-        let plan = plan_decommission(&survey.members, &survey.holdings);
+        let plan = survey.plan(plan_decommission);
         check(&survey, &plan, leaving.node)?;
-        if plan.before.leaving == 0 {
-            return Ok(PlanOutcome::Done);
-        }
-        if execute(cluster, &survey, &plan.moves, rate, stop)? == PlanOutcome::Stopped {
-            return Ok(PlanOutcome::Stopped);
+        let end = execute(cluster, &survey, &plan.moves, rate, stop)?;
+        if end == PlanOutcome::Stopped || plan.before.leaving == 0 {
+            return Ok(end);
         }
     }
 }

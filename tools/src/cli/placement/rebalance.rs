@@ -58,7 +58,7 @@ pub(super) fn spread(
         return Ok(exit::INTERRUPTED);
     }
     let survey = patiently(cluster, |cluster| survey(cluster, None))?;
-    let plan = plan(&survey.members, &survey.holdings);
+    let plan = survey.plan(plan);
     let planned = PlanSummary { survey: &survey, moves: &plan.moves, rate };
     if !look.is_json() {
         print!("{}", planned.text(terminal_columns()));

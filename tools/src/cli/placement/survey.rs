@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 
 use engine::base::NodeId;
-use engine::controller::balance::{BrokerAvailability, PlannerBroker, PlannerPartition, usable_capacity};
+use engine::controller::balance::{
+    BrokerAvailability, PlannerBroker, PlannerPartition, RebalancePlan, spread_leaders, usable_capacity,
+};
 use perf::load::client::ClientError;
 use wire::{ApiKey, describe_log_dirs};
 
@@ -29,6 +31,17 @@ pub(super) struct ClusterSurvey {
     pub(super) places: Vec<NamedPartition>,
     /// Partitions that nobody leads, by their place there.
     pub(super) leaderless: Vec<usize>,
+}
+
+impl ClusterSurvey {
+    /// Runs a replica planner, and evens out the preferred leaders of its result.
+    pub(super) fn plan(
+        &self,
+        planner: fn(&[PlannerBroker], &[PlannerPartition]) -> RebalancePlan,
+    ) -> RebalancePlan {
+        let topics: Vec<&str> = self.places.iter().map(|(topic, _)| topic.as_str()).collect();
+        spread_leaders(&self.members, &self.holdings, &topics, planner(&self.members, &self.holdings))
+    }
 }
 
 /// A broker's disk.

@@ -60,22 +60,25 @@ pub(super) fn hand_over(cluster: &mut Cluster, node: i32, stop: &AtomicBool) -> 
 /// Whether nothing is left to do.
 fn next_step(cluster: &mut Cluster, node: i32, quorum: &Quorum) -> Result<bool, ClientError> {
     let own = quorum.voters.iter().find(|(voter, _)| *voter == node);
+    let controllers =
+        cluster.dedicated_controllers()?.into_iter().filter(|(_, controller)| !controller.is_fenced);
+    // Dedicated controllers come first, because they are the preferred replacements.
+    let live: Vec<i32> =
+        controllers.map(|(id, _)| id).chain(cluster.nodes()).filter(|id| *id != node).collect();
     // A voter that is out of reach counts against whoever is left.
-    let others =
-        quorum.voters.iter().filter(|(voter, _)| *voter != node && cluster.members.contains_key(voter));
+    let others = quorum.voters.iter().filter(|(voter, _)| live.contains(voter));
     let (left, voters) = (others.count(), quorum.voters.len());
     match own {
         None => Ok(quorum.leader != node),
         Some(_) if left > voters / 2 => Ok(true),
         Some(own) if left > (voters - 1) / 2 => remove(cluster, *own).map(|()| false),
-        Some(_) => add_another(cluster, node, quorum).map(|()| false),
+        Some(_) => add_another(cluster, node, quorum, &live).map(|()| false),
     }
 }
 
-fn add_another(cluster: &mut Cluster, node: i32, quorum: &Quorum) -> Result<(), ClientError> {
+fn add_another(cluster: &mut Cluster, node: i32, quorum: &Quorum, live: &[i32]) -> Result<(), ClientError> {
     let what = format!("add a metadata voter to replace broker {node}");
-    let next =
-        quorum.observers.iter().find(|(other, _)| *other != node && cluster.members.contains_key(other));
+    let next = live.iter().find_map(|id| quorum.observers.iter().find(|(observer, _)| observer == id));
     let Some(&(voter_id, voter_directory_id)) = next else {
         return Err(refused(what, ErrorCode::BrokerNotAvailable, None));
     };

@@ -62,6 +62,10 @@ pub enum Feature {
     Rollback,
     /// Records stay in journal files instead of being copied to segments, and disks may have a bandwidth cap
     Backlog,
+    /// Brokers have several log directories: replicas move between them, and disks fail, are added or are replaced
+    LogDirs,
+    /// Brokers enter and leave maintenance mode
+    Maintenance,
 }
 
 impl Feature {
@@ -106,11 +110,15 @@ impl FeatureOverrides {
     }
 
     /// Draws the features of a seed. Forcing one feature does not change the draw of another.
-    pub(super) fn draw(&self, random: &mut Random) -> BTreeSet<Feature> {
+    pub(super) fn draw(&self, seed: u64, random: &mut Random) -> BTreeSet<Feature> {
         let is_enabled = |feature: &Feature| {
             // Features that destroy data rule out `min.insync.replicas=1`, and an unclean election doubles a run's length.
             let is_rare = feature.destroys_data() || *feature == Feature::UncleanElection;
-            let is_drawn = random.index(if is_rare { 4 } else { 2 }) == 0;
+            let is_drawn = match feature {
+                // Separate streams keep the runs of the seeds without these features stable.
+                Feature::LogDirs => Random::new(seed ^ ((*feature as u64) << 56)).index(4) == 0,
+                _ => random.index(if is_rare { 4 } else { 2 }) == 0,
+            };
             self.on.contains(feature) || is_drawn && !self.off.contains(feature)
         };
         Feature::value_variants().iter().copied().filter(is_enabled).collect()

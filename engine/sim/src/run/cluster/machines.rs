@@ -13,10 +13,14 @@ use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
 use super::plan::{Plan, Shutdown};
 use crate::network::Net;
-use crate::node::{SimNode, setup};
+use crate::node::{SimNode, setup, with_log_dirs};
 use crate::random::Random;
 use crate::tamper::{Corruption, DiskSnapshot};
 use crate::universe::Universe;
+use crate::world::World;
+
+/// The most log directories of one broker.
+const DISKS_MAX: usize = 3;
 
 /// A broker retries a failed disk operation after a second, and has completed it within this time.
 const RETRIED_WITHIN: Duration = Duration::from_secs(2);
@@ -32,8 +36,14 @@ struct Machine {
     disks_replaced: u128,
     /// When its disk last stopped being full.
     full_until: Option<Duration>,
-    /// A snapshot of its disk, with the value of `unclean` at that time.
-    backup: Option<(DiskSnapshot, bool)>,
+    /// The numbers of its disks, the metadata disk first.
+    disks: Vec<usize>,
+    /// The highest disk number used so far.
+    last_disk: usize,
+    /// A disk that fails at every start until all is healed.
+    missing_disk: Option<usize>,
+    /// A snapshot of each disk by number, with the value of `unclean` at that time.
+    backup: Option<(BTreeMap<usize, DiskSnapshot>, bool)>,
 }
 
 pub(super) struct Machines<'a> {
@@ -45,7 +55,53 @@ pub(super) struct Machines<'a> {
 
 impl<'a> Machines<'a> {
     pub(super) fn new(plan: &'a Plan, universe: &'a Universe, brokers: Rc<Brokers>) -> Machines<'a> {
-        Machines { plan, universe, brokers, machines: Default::default() }
+        let machines = std::array::from_fn(|_| {
+            let last_disk = usize::from(plan.has(Feature::LogDirs) && universe.random(|r| r.index(4)) > 0);
+            Machine { disks: (0..=last_disk).collect(), last_disk, ..Machine::default() }
+        });
+        Machines { plan, universe, brokers, machines }
+    }
+
+    pub(super) fn disks(&self, broker: usize) -> Vec<World> {
+        self.machines[broker].disks.iter().map(|disk| self.universe.machine(broker).log_dir(*disk)).collect()
+    }
+
+    pub(super) fn draw_disk(&self, broker: usize) -> World {
+        let mut disks = self.disks(broker);
+        let index = if disks.len() > 1 { self.universe.random(|r| r.index(disks.len())) } else { 0 };
+        disks.swap_remove(index)
+    }
+
+    /// Restarts a broker with one more disk. It is listed before the other data disks, which changes their core numbers.
+    pub(super) fn add_disk(&mut self, broker: usize, how: Shutdown) {
+        self.stop(broker, how);
+        let machine = &mut self.machines[broker];
+        if machine.disks.len() < DISKS_MAX {
+            machine.last_disk += 1;
+            machine.disks.insert(1, machine.last_disk);
+        }
+        self.start_after(broker, 0);
+    }
+
+    /// Fails a broker's last disk, unless it holds the metadata.
+    pub(super) fn fail_disk(&mut self, broker: usize, restarts: bool) {
+        let [_, .., disk] = self.machines[broker].disks[..] else { return };
+        if restarts {
+            self.machines[broker].missing_disk = Some(disk);
+            self.stop(broker, Shutdown::Kill);
+            self.start_after(broker, 0);
+        } else if self.brokers.serves(broker) {
+            self.universe.machine(broker).log_dir(disk).fail_disk();
+        }
+    }
+
+    /// Replaces a stopped broker's last disk with an empty one, unless it holds the metadata.
+    pub(super) fn replace_log_dir(&mut self, broker: usize) {
+        let machine = &mut self.machines[broker];
+        if let [_, .., disk] = &mut machine.disks[..] {
+            machine.last_disk += 1;
+            *disk = machine.last_disk;
+        }
     }
 
     /// Schedules the start of a broker, unless it is running.
@@ -78,14 +134,22 @@ impl<'a> Machines<'a> {
         let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let mut setup = setup(cores, &settings);
         setup.settings.backlog_bytes_max = plan.backlog.draw_limit(self.universe.machine(broker));
-        self.universe.machine(broker).faults(|faults| faults.write_cap = plan.backlog.write_cap);
+        for &number in &machine.disks {
+            let disk = self.universe.machine(broker).log_dir(number);
+            disk.faults(|faults| faults.write_cap = plan.backlog.write_cap);
+            if machine.missing_disk == Some(number) {
+                disk.fail_disk();
+            }
+        }
         setup.directory = Uuid::from_u128(100 * (1 + machine.disks_replaced) + broker as u128);
+        with_log_dirs(&mut setup, self.universe.machine(broker), &machine.disks);
         setup.unclean = std::mem::replace(&mut machine.unclean, true);
         setup.advertised[0].host = format!("machine-{broker}");
         let founds = broker < plan.founders;
         let others = (0..plan.founders).filter(|other| founds && *other != broker);
         let known = self.universe.random(|r| r.index(plan.founders));
         let peers = PeerSetup {
+            status: Default::default(),
             secret: Secret::new("known to all three"),
             incarnation: Uuid::from_u128(self.universe.random(|r| r.bits()).into()),
             brokers: others.map(|other| (id(other), Net::address(other))).collect(),
@@ -132,9 +196,10 @@ impl<'a> Machines<'a> {
 
     /// A clean shutdown may only fail with an error that the disk returned a moment ago.
     fn shut_down(&mut self, broker: usize, node: SimNode) {
-        let (world, machine) = (self.universe.machine(broker), &mut self.machines[broker]);
-        let had_error =
-            world.counters().last_fault.is_some_and(|at| world.now().mono.since(at) < RETRIED_WITHIN);
+        let had_error = self.disks(broker).iter().any(|disk| {
+            disk.counters().last_fault.is_some_and(|at| disk.now().mono.since(at) < RETRIED_WITHIN)
+        });
+        let machine = &mut self.machines[broker];
         let was_full = machine.full_until.is_some_and(|at| self.universe.now() < at + RETRIED_WITHIN);
         self.brokers.story.borrow_mut().closes += 1;
         let result = self.universe.run_until(broker, async move {
@@ -144,7 +209,7 @@ impl<'a> Machines<'a> {
             result
         });
         match result {
-            Ok(()) => machine.unclean = false,
+            Ok(()) => machine.unclean = machine.missing_disk.is_some(),
             Err(error) if had_error && error.fault == DiskFault::Io => {}
             Err(error) if was_full && error.fault == DiskFault::NoSpace => {}
             Err(error) => self.brokers.fail(format!("broker {} does not stop: {error}", id(broker).0)),
@@ -169,34 +234,44 @@ impl<'a> Machines<'a> {
             (0..BROKERS).filter(|to| *to != from).for_each(|to| self.universe.net().block(from, to, false));
             self.universe.net().close_port(from, false);
             self.heal_disk(from);
+            // Only a restart opens a directory that failed at startup.
+            if self.machines[from].missing_disk.take().is_some() {
+                self.stop(from, Shutdown::Kill);
+                self.start_after(from, 0);
+            }
         }
     }
 
     fn heal_disk(&mut self, broker: usize) {
-        let world = self.universe.machine(broker);
-        world.faults(|faults| (faults.eio_ppm, faults.flushes_late) = (0, Duration::ZERO));
-        if world.capacity(None).is_some() {
-            self.machines[broker].full_until = Some(self.universe.now());
+        for world in self.disks(broker) {
+            world.faults(|faults| (faults.eio_ppm, faults.flushes_late) = (0, Duration::ZERO));
+            if world.capacity(None).is_some() {
+                self.machines[broker].full_until = Some(self.universe.now());
+            }
         }
     }
 
-    /// Gives a stopped broker an empty disk.
+    /// Gives a stopped broker empty disks.
     pub(super) fn replace_disk(&mut self, broker: usize) {
-        self.universe.machine(broker).exchange_disk();
+        self.disks(broker).iter().for_each(World::exchange_disk);
         self.machines[broker].disks_replaced += 1;
         self.machines[broker].unclean = false;
     }
 
     pub(super) fn back_up(&mut self, broker: usize) {
         let machine = &mut self.machines[broker];
-        machine.backup = Some((self.universe.machine(broker).snapshot_disk(), machine.unclean));
+        let snapshot = |&disk: &usize| (disk, self.universe.machine(broker).log_dir(disk).snapshot_disk());
+        machine.backup = Some((machine.disks.iter().map(snapshot).collect(), machine.unclean));
     }
 
     /// Restores a stopped broker's last backup.
     pub(super) fn roll_back(&mut self, broker: usize) {
         let machine = &mut self.machines[broker];
-        let (snapshot, unclean) = machine.backup.as_ref().expect("the run begins with a backup");
-        self.universe.machine(broker).restore_disk(snapshot);
+        let (snapshots, unclean) = machine.backup.as_ref().expect("the run begins with a backup");
+        for (disk, snapshot) in snapshots {
+            self.universe.machine(broker).log_dir(*disk).restore_disk(snapshot);
+        }
+        machine.disks = snapshots.keys().copied().collect();
         machine.unclean = *unclean;
         self.brokers.story.borrow_mut().rollbacks += 1;
     }
@@ -210,7 +285,7 @@ impl<'a> Machines<'a> {
         pick: fn(&str) -> bool,
         random: &mut Random,
     ) {
-        let world = self.universe.machine(broker);
+        let world = self.draw_disk(broker);
         let mut by_kind: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for name in world.file_names(pick) {
             let kind = name.rsplit('/').next().unwrap_or(&name).replace(char::is_numeric, "");

@@ -67,8 +67,16 @@ pub enum Act {
     Delete { draw: u64 },
     /// A partition shall have other replicas.
     Reassign { draw: u64 },
+    /// A partition's replicas move to other log directories.
+    MoveReplicas { draw: u64 },
+    /// A broker restarts with one more log directory.
+    AddDisk { broker: usize, how: Shutdown },
+    /// A disk without metadata fails until all is healed. With `restarts`, the broker also starts without it.
+    FailDisk { broker: usize, restarts: bool },
     /// Preferred elections pass a partition's leadership from replica to replica.
     RotateLeader { draw: u64 },
+    /// A partition's leader enters maintenance mode for a while.
+    Maintenance { draw: u64 },
     /// A follower is cut off from its leader and then elected, so that the other replicas must truncate.
     Diverge { draw: u64 },
     /// A topic's `flush.messages` changes.
@@ -121,6 +129,8 @@ pub enum Shutdown {
 pub enum Tampering {
     /// The last backup is restored.
     RollBack,
+    /// A disk without metadata is replaced by an empty one.
+    ReplaceLogDir,
     /// Any one file is corrupted.
     Corrupt {
         /// The kind of corruption.
@@ -196,7 +206,7 @@ impl Plan {
     #[must_use]
     pub fn with(seed: u64, overrides: &FeatureOverrides) -> Plan {
         let random = &mut Random::new(seed);
-        let mut features = overrides.draw(random);
+        let mut features = overrides.draw(seed, random);
         let first_min = if overrides.on.iter().any(|feature| feature.needs_quorum()) { 3 } else { 1 };
         let first_max = BROKERS - usize::from(overrides.on.contains(&Feature::Growth));
         let first = FIRST[random.index(FIRST.len())].clamp(first_min, first_max);
@@ -336,6 +346,7 @@ impl Plan {
             (Feature::Groups, 2, Act::Rejoin { member: random.index(MEMBERS) }),
             (Feature::Reassignment, 8, Act::Reassign { draw }),
             (Feature::Elections, 6, Act::RotateLeader { draw }),
+            (Feature::Maintenance, 3, Act::Maintenance { draw }),
             (Feature::Divergence, 3, Act::Diverge { draw }),
             (Feature::Durability, 8, Act::SetDurability { flush_messages, draw }),
             (Feature::Crashes, 9, Act::Stop { broker, how: crash, down_ms }),
@@ -355,6 +366,10 @@ impl Plan {
             (Feature::Corruption, 5, tamper(Tampering::Corrupt { how: corruption, draw })),
             (Feature::Rollback, 3, Act::BackUp { broker: victim, stops: random.coin() }),
             (Feature::Rollback, 4, tamper(Tampering::RollBack)),
+            (Feature::LogDirs, 12, Act::MoveReplicas { draw }),
+            (Feature::LogDirs, 1, Act::AddDisk { broker, how }),
+            (Feature::LogDirs, 3, Act::FailDisk { broker, restarts: outage }),
+            (Feature::LogDirs, 2 * usize::from(self.victim.is_some()), tamper(Tampering::ReplaceLogDir)),
         ];
         let enabled = acts.into_iter().filter(|(feature, ..)| self.has(*feature));
         let mut urn = vec![Act::Heal; HEAL_WEIGHT];

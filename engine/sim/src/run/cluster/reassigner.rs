@@ -3,8 +3,10 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use engine::config::MAINTENANCE;
 use wire::alter_partition_reassignments::{Partition as Asked, Request, Response, Topic};
-use wire::{ErrorCode, Message, Reader, elect_leaders};
+use wire::describe_configs::RESOURCE_BROKER;
+use wire::{ErrorCode, Message, Reader, elect_leaders, incremental_alter_configs as alter};
 
 use super::brokers::{Brokers, id};
 use super::ledger::Partition;
@@ -47,6 +49,34 @@ pub(super) async fn rotate_leader(
 ) -> CheckResult {
     for _ in 0..random.within(1..4) {
         elect_next(brokers, random.index(brokers.count), partition, random).await?;
+    }
+    Ok(())
+}
+
+/// Puts a partition's leader in maintenance mode for a while. If a fault loses the second request, the mode stays on,
+/// and the cluster must stay available regardless.
+pub(super) async fn maintain_leader(
+    brokers: &Brokers,
+    partition: &Partition,
+    random: &mut Random,
+) -> CheckResult {
+    const VERSION: i16 = 1;
+    const PAUSE_MS_MAX: u64 = 2_000;
+    let Some(leader) = brokers.partition(partition).and_then(|(_, state)| state.leader) else {
+        return Ok(());
+    };
+    let resource_name = &leader.0.to_string();
+    for value in ["true", "false"] {
+        brokers.world.sleep(Duration::from_millis(random.within(0..PAUSE_MS_MAX))).await;
+        brokers.trace(|| format!("broker {resource_name}: {MAINTENANCE}={value}"));
+        let configs = vec![alter::AlterableConfig {
+            name: MAINTENANCE,
+            config_operation: alter::OPERATION_SET,
+            value: Some(value),
+        }];
+        let resource = alter::Resource { resource_type: RESOURCE_BROKER, resource_name, configs };
+        let request = alter::Request { resources: vec![resource], validate_only: false };
+        brokers.request(random.index(brokers.count), (VERSION, &request), random).await;
     }
     Ok(())
 }

@@ -11,9 +11,10 @@ use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
 use super::invariants::{check_rest, check_shown, note_losses};
 use super::ledger::Partition;
+use super::log_dirs::{check_single_copy, move_replicas};
 use super::machines::Machines;
 use super::plan::{Act, DiskReplacement, LastReplicaLoss, Plan, Shutdown, Tampering};
-use super::reassigner::{diverge, reassign, rotate_leader};
+use super::reassigner::{diverge, maintain_leader, reassign, rotate_leader};
 use super::workload::Workload;
 use crate::random::Random;
 use crate::run::Outcome;
@@ -242,7 +243,14 @@ impl Run<'_> {
                     reassign(brokers, replicas, partition, random).await
                 });
             }
+            Act::MoveReplicas { draw } => {
+                workload.send_everywhere(2);
+                self.administer(draw, Workload::draw_partition, move_replicas);
+            }
+            Act::AddDisk { broker, how } => self.machines.add_disk(broker, how),
+            Act::FailDisk { broker, restarts } => self.machines.fail_disk(broker, restarts),
             Act::RotateLeader { draw } => self.administer(draw, Workload::draw_partition, rotate_leader),
+            Act::Maintenance { draw } => self.administer(draw, Workload::draw_partition, maintain_leader),
             Act::Diverge { draw } => {
                 let (net, transacts) = (self.universe.net().clone(), plan.has(Feature::Transactions));
                 self.administer(
@@ -275,11 +283,11 @@ impl Run<'_> {
             Act::Freeze { broker, ms } => self.universe.freeze(broker, Duration::from_millis(ms)),
             // Starting on a failing disk is covered by the single-machine simulations.
             Act::Ail { broker, .. } | Act::Fill { broker, .. } if !self.brokers.serves(broker) => {}
-            Act::Ail { broker, eio_ppm, late_ms } => self.universe.machine(broker).faults(|faults| {
+            Act::Ail { broker, eio_ppm, late_ms } => self.machines.draw_disk(broker).faults(|faults| {
                 (faults.eio_ppm, faults.flushes_late) = (eio_ppm, Duration::from_millis(late_ms));
             }),
             Act::Fill { broker, free_bytes } => {
-                let world = self.universe.machine(broker);
+                let world = self.machines.draw_disk(broker);
                 world.capacity(Some(world.used() + free_bytes));
                 self.brokers.story.borrow_mut().disks_filled += 1;
             }
@@ -316,6 +324,7 @@ impl Run<'_> {
                 stopped.for_each(|broker| self.machines.stop(broker, how));
                 self.brokers.tampered.set(Some(broker));
                 match tampering {
+                    Tampering::ReplaceLogDir => self.machines.replace_log_dir(broker),
                     Tampering::RollBack => self.machines.roll_back(broker),
                     Tampering::Corrupt { how, draw } => {
                         self.machines.corrupt(broker, how, |_| true, &mut Random::new(draw));
@@ -429,6 +438,12 @@ impl Run<'_> {
             run.workload
                 .partitions()
                 .try_for_each(|partition| check_rest(&run.brokers, partition, absent))?;
+            for broker in (0..run.brokers.count).filter(|broker| Some(*broker) != absent) {
+                let disks = run.machines.disks(broker);
+                run.workload
+                    .partitions()
+                    .try_for_each(|partition| check_single_copy(&run.brokers, &disks, partition))?;
+            }
             if absent.is_some() { run.workload.check_probes() } else { run.workload.check_finished() }
         })
     }

@@ -1,0 +1,87 @@
+//! The active controller moves leadership off brokers in [maintenance mode](is_in_maintenance).
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::state::BrokerLiveness;
+use crate::base::NodeId;
+use crate::controller::{handover_records, is_in_maintenance};
+use crate::io::Runtime;
+use crate::metadata::Image;
+use crate::node::quorum::change_log::ChangeCause;
+
+/// Polling is needed because the availability of a successor can change without a metadata change.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A failed transfer of the quorum leadership blocks metadata changes for an election timeout, so retries are rare.
+const TRANSFER_BACKOFF: Duration = Duration::from_secs(10);
+
+impl<R: Runtime> BrokerLiveness<R> {
+    /// Runs on core 0 until the task is stopped.
+    pub(in crate::node) async fn run_maintenance(self: Rc<Self>) {
+        let mut next_transfer = self.context.monotonic();
+        loop {
+            let metadata_applied = self.context.metadata_applied.wait();
+            let draining = nodes_in_maintenance(self.context.catalog().image());
+            if draining.is_empty() {
+                metadata_applied.await;
+                continue;
+            }
+            if self.quorum.is_leader() {
+                for &node in &draining {
+                    self.drain_leadership(node).await;
+                }
+                let now = self.context.monotonic();
+                if draining.contains(&self.context.node.id)
+                    && now >= next_transfer
+                    && self.transfer_quorum_leadership().await
+                {
+                    next_transfer = now.after(TRANSFER_BACKOFF);
+                }
+            }
+            self.context.runtime.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn can_take_over(&self, image: &Image, node: NodeId) -> bool {
+        image.is_live(node)
+            && !is_in_maintenance(image, node)
+            && self.can_take_leadership(node)
+            && !self.is_degraded(node)
+    }
+
+    async fn drain_leadership(self: &Rc<Self>, node: NodeId) {
+        let next = |image: &Image| {
+            handover_records(image, node, |other| {
+                is_in_maintenance(image, node) && self.can_take_over(image, other)
+            })
+        };
+        if next(self.context.catalog().image()).is_empty() {
+            return;
+        }
+        let moved =
+            self.quorum.commit_change(ChangeCause::Maintenance(node), |catalog| (next(catalog.image()), ()));
+        if let Err(error) = moved.await {
+            tracing::warn!(
+                broker = node.0,
+                "failed to move leadership off a broker in maintenance mode, retrying: {error}"
+            );
+        }
+    }
+
+    /// Starts a transfer of the quorum leadership. Returns `false` if no other voter is ready for it.
+    async fn transfer_quorum_leadership(self: &Rc<Self>) -> bool {
+        let Some(quorum) = self.quorum.local_quorum_description() else { return false };
+        let catalog = self.context.catalog();
+        let mut voters = quorum.voters.iter();
+        let ready = voters
+            .find(|(voter, end)| *end >= quorum.committed && self.can_take_over(catalog.image(), voter.node));
+        let Some((successor, _)) = ready else { return false };
+        tracing::info!(successor = successor.node.0, "resigning as the active controller for maintenance");
+        self.quorum.with_voter(|voter| voter.transfer_leadership_to(successor.voter())).await.is_some()
+    }
+}
+
+fn nodes_in_maintenance(image: &Image) -> Vec<NodeId> {
+    image.brokers().map(|(node, _)| node).filter(|node| is_in_maintenance(image, *node)).collect()
+}
