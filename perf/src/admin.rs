@@ -78,6 +78,19 @@ pub fn get_any_status(at: &str, security: &SecurityArgs, path: &str) -> anyhow::
     Ok(AdminEndpoint::new(at, security)?.send("GET", path)?.1)
 }
 
+/// Returns whether the health check at `path` passed, and its report.
+///
+/// # Errors
+/// As [`ask`], except for status 503.
+pub fn check_health(at: &str, security: &SecurityArgs, path: &str) -> anyhow::Result<(bool, String)> {
+    let (line, report) = AdminEndpoint::new(at, security)?.send("GET", path)?;
+    match line.split(' ').nth(1) {
+        Some("200") => Ok((true, report)),
+        Some("503") => Ok((false, report)),
+        _ => Err(AdminStatus { at: at.to_owned(), line }.into()),
+    }
+}
+
 /// An admin address and its TLS settings.
 #[derive(Debug)]
 pub(crate) struct AdminEndpoint {

@@ -5,6 +5,9 @@
 
 use std::fmt::Write;
 
+use engine::node::LogDir;
+
+use super::log_dirs::with_cores;
 use super::state::CoreReport;
 use crate::runtime::DirectoryStatus;
 
@@ -24,9 +27,31 @@ impl Health {
     }
 }
 
-/// Looks at everything that the broker knows of itself.
-pub(super) fn of(standing: &DirectoryStatus, cores: &[CoreReport]) -> Health {
-    Health { faults: faults(standing, cores), warnings: warnings(cores) }
+/// Checks the broker. A failed log directory without the metadata is only a warning: a failing probe would take the
+/// replicas on the other disks out of service too.
+pub(super) fn of(dirs: &[LogDir], cores: &[CoreReport]) -> Health {
+    let (mut health, mut first_core) = (Health { faults: String::new(), warnings: warnings(cores) }, 0);
+    for (index, (dir, cores)) in with_cores(dirs, cores).enumerate() {
+        let needs_path = dirs.len() > 1 && dir.status.lost_reason().is_none();
+        let path = if needs_path { format!("{}: ", dir.path) } else { String::new() };
+        let (out, level) =
+            if index == 0 { (&mut health.faults, "") } else { (&mut health.warnings, "warning: ") };
+        for fault in faults(&dir.status, cores, first_core).lines() {
+            let _ = writeln!(out, "{level}{path}{fault}");
+        }
+        first_core += cores.len();
+    }
+    health
+}
+
+/// Like [`of`], but replicas outside the ISR are a fault, so that a rolling restart waits for them.
+pub(super) fn in_sync(dirs: &[LogDir], cores: &[CoreReport]) -> Health {
+    let mut health = of(dirs, cores);
+    let replicas: u64 = cores.iter().map(|core| core.partitions.out_of_sync).sum();
+    if replicas > 0 {
+        let _ = writeln!(health.faults, "{replicas} replicas on this broker are not in the ISR");
+    }
+    health
 }
 
 fn warnings(cores: &[CoreReport]) -> String {
@@ -65,7 +90,7 @@ fn warnings(cores: &[CoreReport]) -> String {
     out
 }
 
-fn faults(standing: &DirectoryStatus, cores: &[CoreReport]) -> String {
+fn faults(standing: &DirectoryStatus, cores: &[CoreReport], first_core: usize) -> String {
     let mut out = String::new();
     if let Some(lost) = standing.lost_reason() {
         // Whatever else fails fails because of this.
@@ -75,7 +100,10 @@ fn faults(standing: &DirectoryStatus, cores: &[CoreReport]) -> String {
     if standing.is_read_only() {
         out.push_str("the data directory's file system is read-only: writes are rejected\n");
     }
-    let offline: Vec<usize> = (0..cores.len()).filter(|&core| cores[core].shard.offline != 0).collect();
+    let offline: Vec<usize> = (0..cores.len())
+        .filter(|&core| cores[core].shard.offline != 0)
+        .map(|core| first_core + core)
+        .collect();
     if !offline.is_empty() && !standing.is_read_only() {
         let _ = writeln!(out, "the journal cannot be written: writes are rejected on cores {offline:?}");
     }
@@ -100,15 +128,38 @@ fn faults(standing: &DirectoryStatus, cores: &[CoreReport]) -> String {
 mod tests {
     use super::*;
 
+    fn dir(path: &str, cores: u16) -> LogDir {
+        LogDir::new(uuid::Uuid::nil(), path.to_owned(), cores)
+    }
+
+    #[test]
+    fn lagging_replicas_fail_only_the_in_sync_check() {
+        let (dirs, mut cores) = ([dir("/a", 2)], vec![CoreReport::default(); 2]);
+        assert_eq!(in_sync(&dirs, &cores).text(), "ok\n");
+        cores[1].partitions.out_of_sync = 2;
+        assert_eq!(of(&dirs, &cores).text(), "ok\n");
+        assert_eq!(in_sync(&dirs, &cores).text(), "2 replicas on this broker are not in the ISR\n");
+    }
+
+    #[test]
+    fn only_the_metadata_directory_fails_the_check() {
+        let (dirs, mut cores) = ([dir("/a", 1), dir("/b", 2)], vec![CoreReport::default(); 3]);
+        cores[2].shard.offline = 1;
+        let text = of(&dirs, &cores).text();
+        assert!(text.starts_with("ok\nwarning: /b: the journal") && text.contains("cores [2]"), "{text}");
+        cores[0].shard.offline = 1;
+        assert!(of(&dirs, &cores).text().starts_with("/a: the journal"));
+    }
+
     #[test]
     fn each_fault_is_a_line_and_none_is_no_text() {
         let standing = DirectoryStatus::default();
         let mut cores = vec![CoreReport::default(); 2];
-        assert_eq!(faults(&standing, &cores), "");
+        assert_eq!(faults(&standing, &cores, 0), "");
         cores[1].shard.offline = 1;
         cores[0].shard.disk_level = 1;
         cores[0].shard.partitions_offline = 3;
-        let said = faults(&standing, &cores);
+        let said = faults(&standing, &cores, 0);
         assert_eq!(said.lines().count(), 3, "{said}");
         assert!(said.contains("on cores [1]") && said.contains("produce requests are rejected"), "{said}");
     }
@@ -116,16 +167,16 @@ mod tests {
     #[test]
     fn what_clients_do_not_feel_is_told_below_an_ok() {
         let mut cores = vec![CoreReport::default(); 2];
-        assert_eq!(of(&DirectoryStatus::default(), &cores).text(), "ok\n");
+        assert_eq!(of(&[dir("/a", 2)], &cores).text(), "ok\n");
         cores[1].shard.corrupt_ranges = 2;
         cores[0].clock.held = true;
-        let said = of(&DirectoryStatus::default(), &cores).text();
+        let said = of(&[dir("/a", 2)], &cores).text();
         assert!(
             said.starts_with("ok\nwarning: 2 corrupt segment ranges") && said.contains("clock jumped"),
             "{said}"
         );
         cores[0].shard.offline = 1;
-        let said = of(&DirectoryStatus::default(), &cores).text();
+        let said = of(&[dir("/a", 2)], &cores).text();
         assert!(!said.contains("ok\n") && said.lines().count() == 3, "{said}");
     }
 
@@ -134,7 +185,7 @@ mod tests {
         let mut cores = vec![CoreReport::default(); 2];
         cores[0].partitions.leaderless = 1;
         cores[1].partitions.under_min_isr = 4;
-        let said = of(&DirectoryStatus::default(), &cores).text();
+        let said = of(&[dir("/a", 2)], &cores).text();
         let lines: Vec<&str> = said.lines().collect();
         assert!(lines[0] == "ok" && lines[1].starts_with("warning: 1 partitions have no leader"), "{said}");
         assert!(

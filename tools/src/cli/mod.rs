@@ -32,6 +32,7 @@ mod escape;
 pub mod exit;
 mod format;
 pub mod group;
+pub mod health;
 mod init;
 mod names;
 mod offsets;
@@ -165,6 +166,8 @@ pub enum Command {
     Produce(produce::ProduceArgs),
     /// Consume records and print them to standard output
     Consume(consume::ConsumeArgs),
+    /// Check the health of one broker through its admin endpoint
+    Health(health::HealthArgs),
     /// Show whether a broker has detected a wall clock jump, and accept the new time
     Clock(clock::ClockArgs),
     /// Inspect, verify or seal the data directory of a stopped broker
@@ -202,6 +205,7 @@ impl Command {
                 | Command::User(_)
                 | Command::Acl(_)
                 | Command::Quota(_)
+                | Command::Health(_)
                 | Command::Clock(_)
                 | Command::Report(_)
                 | Command::Profile(_)
@@ -271,6 +275,7 @@ fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
         Some(Command::Quota(args)) => quota::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Produce(args)) => produce::run(&args).map(ExitCode::from),
         Some(Command::Consume(args)) => consume::run(&args).map(ExitCode::from),
+        Some(Command::Health(args)) => health::run(&args).map(ExitCode::from),
         Some(Command::Clock(args)) => clock::run(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Log(args)) => log::run(args),
         Some(Command::Doctor(args)) => doctor::run(&args).map(ExitCode::from),

@@ -15,6 +15,8 @@ pub struct PartitionCounts {
     /// Partitions on this core that have a leader and an ISR below `min.insync.replicas`, capped at the
     /// replication factor.
     pub under_min_isr: u64,
+    /// Partitions on this core that have a leader and whose local replica is outside the ISR.
+    pub out_of_sync: u64,
     /// Partitions on this core that have no leader.
     pub leaderless: u64,
     /// Partitions in the whole cluster that have no leader.
@@ -33,6 +35,7 @@ impl PartitionCounts {
         self.led += u64::from(leader == node);
         self.under_replicated += u64::from(leader == node && in_sync < replicas);
         self.under_min_isr += u64::from(in_sync < min_isr.min(replicas));
+        self.out_of_sync += u64::from(!partition.isr.contains(&node));
     }
 
     /// Returns the totals after the counts of some topics have changed from `old` to `new`.
@@ -43,6 +46,7 @@ impl PartitionCounts {
             led: of(|counts| counts.led),
             under_replicated: of(|counts| counts.under_replicated),
             under_min_isr: of(|counts| counts.under_min_isr),
+            out_of_sync: of(|counts| counts.out_of_sync),
             leaderless: of(|counts| counts.leaderless),
             leaderless_anywhere: of(|counts| counts.leaderless_anywhere),
         }
@@ -67,6 +71,7 @@ mod tests {
             unclean_epoch: None,
             elr: Vec::new(),
             last_known_elr: Vec::new(),
+            directories: Vec::new(),
         }
     }
 
@@ -81,6 +86,7 @@ mod tests {
             led: 2,
             under_replicated: 1,
             under_min_isr: 1,
+            out_of_sync: 1,
             leaderless: 1,
             leaderless_anywhere: 0,
         };

@@ -1,0 +1,85 @@
+//! Maps each admin request to its response.
+
+use std::sync::Arc;
+
+use engine::node::StartupStatus;
+
+use super::host::HostPage;
+use super::http::{HttpRequest, HttpResponse, NOT_FOUND, OK, UNAVAILABLE};
+use super::state::AdminState;
+use super::{
+    clock, core_metrics, corruption, group_metrics, health, histograms, log_dirs, pages, process, topics,
+};
+use crate::runtime::clock::now;
+
+/// The sources of the admin endpoint's responses.
+pub struct Routes {
+    /// The figures that the cores publish.
+    pub state: Arc<AdminState>,
+    /// The source of `/host`.
+    pub host: HostPage,
+    /// Why the starting broker waits for its cluster.
+    pub startup: StartupStatus,
+}
+
+impl Routes {
+    pub(super) fn respond(&self, request: &HttpRequest) -> std::io::Result<HttpResponse> {
+        if request.has_foreign_origin {
+            return Ok(HttpResponse::text("403 Forbidden", "cross-origin requests are not allowed\n"));
+        }
+        let is_page = pages::PATHS.contains(&request.path.as_str());
+        Ok(match self.startup_reason() {
+            Some(reason) if is_page => pages::unavailable("This broker is starting", &reason),
+            Some(reason) => HttpResponse::text(UNAVAILABLE, format!("starting: {reason}\n")),
+            None if is_page => pages::render(request, &self.state.status),
+            None => self.respond_with_text(request)?,
+        })
+    }
+
+    fn startup_reason(&self) -> Option<String> {
+        let local = || "loading the metadata and recovering the logs".to_owned();
+        (!self.state.is_serving()).then(|| self.startup.reason().unwrap_or_else(local))
+    }
+
+    fn respond_with_text(&self, request: &HttpRequest) -> std::io::Result<HttpResponse> {
+        let state = &self.state;
+        let status_if = |is_ok: bool| if is_ok { OK } else { UNAVAILABLE };
+        let (status, body) = match request.path.as_str() {
+            "/clock/accept" if request.method != "POST" => {
+                ("405 Method Not Allowed", "/clock/accept requires POST\n".to_owned())
+            }
+            "/clock/accept" => (status_if(state.accept_clock()), clock::lines(&state.read())),
+            "/clock" => (OK, clock::lines(&state.read())),
+            "/histograms" => (OK, histograms::render(&state.refresh().0)?),
+            "/host" => (OK, self.host.render(state.cluster_id(), state.log_dirs())),
+            "/metrics" => (OK, metrics(state)),
+            "/damage" => (OK, state.read().iter().map(|core| &*core.damage).collect()),
+            "/scrub" => (OK, corruption::scrub_lines(&state.read())),
+            "/health" => {
+                let health = health::of(state.log_dirs(), &state.read());
+                (status_if(health.faults.is_empty()), health.text())
+            }
+            "/health/in-sync" => {
+                let health = health::in_sync(state.log_dirs(), &state.refresh().0);
+                (status_if(health.faults.is_empty()), health.text())
+            }
+            _ => (
+                NOT_FOUND,
+                "not found; try /, /metrics, /health, /histograms, /host, /damage, /scrub or /clock\n"
+                    .to_owned(),
+            ),
+        };
+        Ok(HttpResponse::text(status, body))
+    }
+}
+
+fn metrics(state: &AdminState) -> String {
+    let (reports, scrapes) = state.refresh();
+    let mut page = core_metrics::render(&reports);
+    group_metrics::render(&mut page, scrapes.iter().map(|scrape| &scrape.lag), now().wall.0);
+    topics::render(&mut page, &topics::joined(scrapes.iter().flat_map(|scrape| &scrape.logs)));
+    log_dirs::render(&mut page, state.log_dirs(), &reports);
+    process::render_io_backend(&mut page, reports.iter().find_map(|report| report.io_backend));
+    process::render(&mut page);
+    page
+}
