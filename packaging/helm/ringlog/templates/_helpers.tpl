@@ -1,0 +1,75 @@
+{{/* A StatefulSet's name and its revision hash must fit into a label of 63 characters. */}}
+{{- define "ringlog.name" -}}
+{{- ternary .Release.Name (printf "%s-ringlog" .Release.Name) (contains "ringlog" .Release.Name) | trunc 52 | trimSuffix "-" -}}
+{{- end -}}
+
+{{- define "ringlog.domain" -}}
+{{ include "ringlog.name" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end -}}
+
+{{- define "ringlog.selector" -}}
+app.kubernetes.io/name: ringlog
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
+{{- define "ringlog.labels" -}}
+{{ include "ringlog.selector" . }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
+{{- end -}}
+
+{{- define "ringlog.protocol" -}}
+{{ if .Values.sasl.existingSecret }}SASL_{{ end }}{{ if .Values.tls.existingSecret }}SSL{{ else }}PLAINTEXT{{ end }}
+{{- end -}}
+
+{{- define "ringlog.container" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+resources: {{- toYaml .Values.resources | nindent 2 }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end -}}
+
+{{/* No setting depends on `replicas`, so that scaling does not restart the other pods. */}}
+{{- define "ringlog.settings" -}}
+{{- $voters := list -}}
+{{- range until (int .Values.initialVoters) -}}
+{{- $voters = append $voters (printf "%d@%s-%d.%s:9192" . (include "ringlog.name" $) . (include "ringlog.domain" $)) -}}
+{{- end -}}
+node.id: ${env:NODE_ID}
+log.dirs: /var/lib/ringlog
+listeners: {{ include "ringlog.protocol" . }}://:9092
+advertised.listeners: {{ include "ringlog.protocol" . }}://${env:POD_NAME}.{{ include "ringlog.domain" . }}:9092
+controller.quorum.voters: {{ join "," $voters }}
+interbroker.listen: ":9192"
+admin.listen: 0.0.0.0:9644
+default.replication.factor: {{ min 3 .Values.initialVoters }}
+min.insync.replicas: {{ min 2 .Values.initialVoters }}
+{{- if .Values.interbroker.tls.existingSecret }}
+interbroker.ssl.keystore.location: /etc/ringlog/interbroker-tls/{{ .Values.interbroker.tls.keystoreKey }}
+interbroker.ssl.truststore.location: /etc/ringlog/interbroker-tls/{{ .Values.interbroker.tls.caKey }}
+{{- end }}
+{{- if and .Values.tls.existingSecret .Values.tls.keystoreKey }}
+ssl.keystore.location: /etc/ringlog/tls/{{ .Values.tls.keystoreKey }}
+{{- else if .Values.tls.existingSecret }}
+ssl.keystore.key: ${file:/etc/ringlog/tls/tls.key}
+ssl.keystore.certificate.chain: ${file:/etc/ringlog/tls/tls.crt}
+{{- end }}
+{{- if .Values.sasl.existingSecret }}
+sasl.enabled.mechanisms: SCRAM-SHA-256,SCRAM-SHA-512
+authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users: User:{{ .Values.sasl.superUser }}
+{{- end }}
+{{- end -}}
+
+{{/* toJson keeps large numbers out of exponent notation. Kubernetes would expand $(NAME) and $$ in an argument. */}}
+{{- define "ringlog.args" -}}
+{{- range $name, $value := mergeOverwrite (include "ringlog.settings" . | fromYaml) .Values.config }}
+{{- $text := ternary $value (toJson $value) (kindIs "string" $value) }}
+- {{ printf "--set=%s=%s" $name $text | replace "$" "$$" | quote }}
+{{- end }}
+{{- end -}}

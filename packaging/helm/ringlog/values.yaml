@@ -1,0 +1,77 @@
+image:
+  # Build the image from packaging/Containerfile and push it to your registry.
+  repository: ringlog
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# Pod N is broker N. Decommission a broker before you remove its pod.
+replicas: 3
+# How many pods create the cluster. Do not change it after the installation: further pods join these.
+initialVoters: 3
+clusterDomain: cluster.local
+
+# Broker settings, such as `num.partitions: 6`. They override the chart's own.
+# `${env:NAME}` reads a variable of extraEnv, POD_NAME or NODE_ID.
+config: {}
+
+interbroker:
+  # A Secret whose key `secret` holds at least 16 characters. If empty, the chart generates one.
+  # Set it if you apply the output of `helm template`, as Argo CD does, because each rendering generates a new secret.
+  existingSecret: ""
+  tls:
+    # A Secret that enables mutual TLS between brokers. Its CA must sign nothing else.
+    existingSecret: ""
+    # A PEM file with the private key and the certificate chain.
+    keystoreKey: tls-combined.pem
+    caKey: ca.crt
+
+tls:
+  # A Secret with the keys `tls.crt` and `tls.key` that enables TLS for clients. They are read at startup.
+  existingSecret: ""
+  # Instead of those keys, one PEM file with the private key and the chain. It is reloaded when the Secret changes.
+  keystoreKey: ""
+
+sasl:
+  # A Secret that enables SCRAM and ACLs. Its key `password` is the initial password of the super user.
+  existingSecret: ""
+  superUser: admin
+
+persistence:
+  size: 100Gi
+  # Empty selects the default class. Use block storage, not NFS.
+  storageClass: ""
+
+# The broker derives its thread count and buffer sizes from the limits.
+resources:
+  limits:
+    cpu: 2
+    memory: 2Gi
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 100
+  runAsGroup: 101
+  fsGroup: 101
+  fsGroupChangePolicy: OnRootMismatch
+  # Most default profiles deny io_uring, and the broker then uses epoll. See docs/kubernetes.md.
+  seccompProfile:
+    type: RuntimeDefault
+
+# Must cover copying the journal backlog at shutdown.
+terminationGracePeriodSeconds: 120
+
+# Needs the Prometheus Operator.
+podMonitor:
+  enabled: false
+  labels: {}
+
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+# If empty, the pods prefer separate nodes.
+affinity: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

@@ -1,0 +1,219 @@
+"""Tests of the image's entry point, the Compose file and the Helm chart. Start them with `run`."""
+
+import json
+import re
+import shutil
+import unittest
+from pathlib import Path
+
+import network
+import yaml
+from containers import (
+    BINARY,
+    ENTRYPOINT,
+    GID,
+    HEALTHCHECK,
+    PACKAGING,
+    UID,
+    Container,
+    Engine,
+    execute,
+)
+from orchestrators import (
+    CHART,
+    ComposeProject,
+    HelmRelease,
+    expand,
+    helm_template,
+    http_get,
+)
+
+RECORDS = [f"record-{n:02}" for n in range(30)]
+
+
+class Client:
+    def __init__(self, *flags):
+        self.flags = flags
+
+    def run(self, *words, **options):
+        return execute(BINARY, *words, *self.flags, **options)
+
+    def status(self):
+        return json.loads(self.run("cluster", "status", "--json", check=False).stdout or "{}")
+
+    def broker_ids(self):
+        return sorted(broker["id"] for broker in self.status().get("brokers", []))
+
+    def produce(self):
+        self.run("produce", "-t", "orders", "-K", ":", stdin="".join(f"{record}:{record}\n" for record in RECORDS))
+
+    def consume(self):
+        return sorted(self.run("consume", "-t", "orders", "-e").stdout.split())
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        self.engine = self.enterContext(Engine())
+
+    def assert_serves(self, client, broker_ids):
+        self.engine.wait_for(lambda: client.broker_ids() == broker_ids, f"brokers {broker_ids}")
+        client.run("topic", "create", "orders", "--partitions", "3", "--replication-factor", str(len(broker_ids)))
+        client.produce()
+        self.assertEqual(client.consume(), RECORDS)
+
+    def assert_backend(self, container, backend):
+        metrics = http_get(container.address, 9644, "/metrics")[1]
+        self.assertRegex(re.search(r"^ringlog_io_backend_info.*", metrics, re.MULTILINE)[0], backend)
+
+
+class Image(Case):
+    def settings(self, *flags, env=None, mounts=None):
+        listing = Container(self.engine, ["broker"], env, mounts).run(*ENTRYPOINT, *flags, "--list-settings").stdout
+        return dict(re.findall(r"^([\w.]+)=(\S*)", listing, re.MULTILINE))
+
+    def test_starts_without_arguments_or_io_uring_and_keeps_its_data(self):
+        broker = Container(self.engine, ["broker"])
+        broker.publish(9092, 9092)
+        self.assertEqual(broker.run(*HEALTHCHECK, check=False).returncode, 1)
+        self.assertEqual(broker.run(*ENTRYPOINT, "health", check=False).returncode, 4)
+        broker.start(*ENTRYPOINT).wait_until_healthy()
+        self.assert_backend(broker, "epoll")
+        client = Client("-b", "localhost:9092")
+        self.assert_serves(client, [1])
+        self.assertEqual(client.status()["brokers"][0]["host"], "localhost")
+        self.assertEqual(broker.stop(), 0)
+        # Existing data takes precedence over a volume at Kafka's path.
+        broker.mounts["/var/lib/kafka/data"] = self.engine.volume()
+        broker.start(*ENTRYPOINT).wait_until_healthy()
+        self.assertEqual(client.consume(), RECORDS)
+
+    def test_defaults_never_override_the_user(self):
+        chosen = {"listeners": "PLAINTEXT://127.0.0.1:9092", "log.dirs": "/tmp/data", "admin.listen": "127.0.0.1:9644"}
+        lines = [f"{name}={value}" for name, value in chosen.items()]
+        config = self.engine.volume(files={"server.properties": "\n".join(lines)})
+        for settings in (
+            self.settings("serve", *(f"--set={line}" for line in lines)),
+            self.settings(env={"KAFKA_" + name.upper().replace(".", "_"): value for name, value in chosen.items()}),
+            self.settings(mounts={"/mnt/shared/config": config}),
+            self.settings("--config", "/a b/server.properties", mounts={"/a b": config, "/mnt/shared/config": config}),
+        ):
+            self.assertEqual({name: settings[name] for name in chosen}, chosen)
+
+    def test_an_advertised_address_is_enough_with_or_without_the_packaged_file(self):
+        for mounts in ({}, {"/etc/ringlog/ringlog.toml": PACKAGING / "ringlog.toml"}):
+            settings = self.settings("--set", "advertised.listeners=PLAINTEXT://outside:19092", mounts=mounts)
+            self.assertEqual(
+                [settings[name] for name in ("listeners", "advertised.listeners", "admin.listen", "log.dirs")],
+                ["PLAINTEXT://:9092", "PLAINTEXT://outside:19092", "0.0.0.0:9644", "/var/lib/ringlog"],
+            )
+
+
+class Compose(Case):
+    def test_three_brokers_use_io_uring_and_prometheus_scrapes_them(self):
+        project = ComposeProject(self.engine, PACKAGING / "compose/compose.yaml")
+        brokers = [project.create(f"broker{n}").start(*ENTRYPOINT) for n in (1, 2, 3)]
+        prometheus = project.create("prometheus")
+        prometheus.mounts |= {f"/usr/local/bin/{tool}": shutil.which(tool) for tool in ("prometheus", "promtool")}
+        prometheus.run("promtool", "check", "config", "/etc/prometheus/prometheus.yml")
+        prometheus.start("prometheus", *project.services["prometheus"]["command"])
+        for broker in brokers:
+            self.assert_backend(broker.wait_until_healthy(), "io_uring")
+        self.assert_serves(Client("-b", "localhost:9092"), [1, 2, 3])
+        self.assertEqual(sorted(brokers[1].run("ringlog", "consume", "-t", "orders", "-e").stdout.split()), RECORDS)
+
+        grafana = {volume["target"]: Path(volume["source"]).read_text() for volume in project.services["grafana"]["volumes"]}
+        (provider,) = yaml.safe_load(grafana["/etc/grafana/provisioning/dashboards/ringlog.yml"])["providers"]
+        self.assertIn("panels", json.loads(grafana[provider["options"]["path"] + "/ringlog.json"]))
+        (source,) = yaml.safe_load(grafana["/etc/grafana/provisioning/datasources/ringlog.yml"])["datasources"]
+        host, port = source["url"].removeprefix("http://").split(":")
+        query = '/api/v1/query?query=sum(up{job="ringlog"})'
+        self.engine.wait_for(lambda: ',"3"]' in http_get(host, port, query)[1], "three scraped brokers")
+
+    def test_kafka_environments_form_a_cluster_once_they_have_a_secret(self):
+        project = ComposeProject(self.engine, PACKAGING / "tests/kafka-conventions.yaml")
+        nodes = [project.create(name) for name in project.services]
+        for node in nodes:
+            self.assertIn("RINGLOG_INTERBROKER_SECRET", node.run(*ENTRYPOINT, check=False).stderr)
+            node.env["RINGLOG_INTERBROKER_SECRET"] = "a secret for this test"
+            node.start(*ENTRYPOINT)
+        for node in nodes:
+            node.wait_until_healthy()
+        client = Client("-b", "localhost:7102")
+        self.assert_serves(client, [1, 2])
+        self.assertEqual(client.status()["cluster_id"], "cmluZ2xvZy1jb21wb3NlIQ")
+        for data in ("confluent", "bitnami/kafka/data"):
+            self.assertTrue((self.engine.root / data / "node.json").exists(), data)
+
+
+class Helm(Case):
+    def test_objects_refer_to_each_other(self):
+        execute("helm", "lint", "--strict", CHART)
+        release = HelmRelease(self.engine, {"podMonitor": {"enabled": True}})
+        spec = release.stateful_set["spec"]
+        labels = spec["template"]["metadata"]["labels"]
+        services = {service["metadata"]["name"]: service["spec"] for service in release.of_kind("Service")}
+        self.assertEqual([service["selector"] for service in services.values()], [labels] * 2)
+        for kind in ("StatefulSet", "PodDisruptionBudget", "PodMonitor"):
+            self.assertEqual(release.of_kind(kind)[0]["spec"]["selector"]["matchLabels"], labels)
+        headless = services[spec["serviceName"]]
+        self.assertEqual((headless["clusterIP"], headless["publishNotReadyAddresses"]), ("None", True))
+        self.assertEqual([release.pod["securityContext"][key] for key in ("runAsUser", "fsGroup")], [UID, GID])
+        self.assertEqual(HelmRelease(self.engine, {"replicas": 5}).pod, release.pod)
+
+    def test_settings_reach_the_broker_unchanged(self):
+        rack = "$(POD_NAME) $$ 'a': \"b\"\n{{ c }}"
+        config = {"log.retention.bytes": 10**12, "delete.topic.enable": False, "min.insync.replicas": 1, "broker.rack": rack}
+        args = [expand(arg, {"POD_NAME": "pod"}) for arg in HelmRelease(self.engine, {"config": config}).broker["args"]]
+        settings = dict(arg.split("=", 2)[1:] for arg in args)
+        self.assertEqual([settings[name] for name in config], ["1000000000000", "false", "1", rack])
+
+    def test_invalid_values_are_refused(self):
+        for values, message in (({"replicas": 1}, "initialVoters=1"), ({"tls": {"enabled": True}}, "enabled")):
+            self.assertIn(message, helm_template(values, check=False).stderr)
+
+    def test_a_waiting_pod_is_alive_but_not_ready_and_can_be_stopped(self):
+        release = HelmRelease(self.engine, {})
+        pod = release.start_pod(0)
+        self.engine.wait_for(lambda: release.passes(pod, "livenessProbe"), "the admin port")
+        self.assertFalse(release.passes(pod, "startupProbe") or release.passes(pod, "readinessProbe"))
+        health = pod.run("ringlog", "health", "--json", check=False)
+        self.assertEqual(health.returncode, 5, health.stderr)
+        self.assertIn("starting", json.loads(health.stdout)["problems"][0])
+        self.assertEqual(pod.stop(), 0, pod.log())
+
+    def secured_release(self):
+        keys, password = self.engine.root / "keys", "p,a]s$(s) \"'"
+        execute(BINARY, "cluster", "certs", "--out", keys, "--host", "pods,*.test-ringlog-headless.streams.svc.cluster.local")
+        pem = {path.stem: path.read_text() for path in keys.glob("*.pem")}
+        key = re.search("-+BEGIN PRIVATE KEY.*END PRIVATE KEY-+\n", pem["pods"], re.DOTALL)[0]
+        secrets = {
+            "server": {"tls.key": key, "tls.crt": pem["pods"].replace(key, "")},
+            "peers": {"tls-combined.pem": pem["pods-interbroker"], "ca.crt": pem["interbroker-ca"]},
+            "login": {"password": password},
+        }
+        values = {
+            "replicas": 4,
+            "tls": {"existingSecret": "server"},
+            "interbroker": {"tls": {"existingSecret": "peers"}},
+            "sasl": {"existingSecret": "login"},
+        }
+        flags = ["-X", f"tls.ca={keys}/ca.pem", "-X", "user=admin", "-X", f"pass={password}"]
+        return HelmRelease(self.engine, values, secrets), flags
+
+    def test_a_secured_cluster_survives_a_rolling_update_to_new_addresses(self):
+        release, flags = self.secured_release()
+        pods = [release.start_pod(index) for index in range(4)]
+        release.wait_until_ready(*pods)
+        client = Client("-b", pods[0].env["RINGLOG_BROKERS"], *flags)
+        self.assert_serves(client, [0, 1, 2, 3])
+        self.assertNotEqual(Client(*client.flags[:-1], "pass=wrong").run("topic", "list", check=False).returncode, 0)
+        for index in (3, 2, 1, 0):
+            self.assertEqual(pods[index].stop(), 0, pods[index].log())
+            release.wait_until_ready(release.start_pod(index))
+        client.produce()
+        self.assertEqual(client.consume(), sorted(RECORDS * 2))
+
+
+if __name__ == "__main__":
+    network.enter()
+    unittest.main()
