@@ -71,7 +71,7 @@ impl World {
 
     /// What the file `clock` says. `None` if there is none.
     pub(crate) fn remembered(&self) -> Option<PersistedTime> {
-        let text = String::from_utf8(self.inner.storage.borrow().content("clock")?).ok()?;
+        let text = String::from_utf8(self.volume.storage.borrow().content("clock")?).ok()?;
         let value = |name: &str| {
             let line = text.lines().find_map(|line| line.strip_prefix(name))?;
             line.strip_prefix(": ")?.parse::<i64>().ok()

@@ -10,8 +10,8 @@ pub(crate) struct Descriptor {
 impl Descriptor {
     /// `None` if there is none left.
     pub(crate) fn take(world: &World) -> Option<Descriptor> {
-        let limit = world.inner.faults.borrow().descriptors;
-        let mut storage = world.inner.storage.borrow_mut();
+        let limit = world.volume.faults.borrow().descriptors;
+        let mut storage = world.volume.storage.borrow_mut();
         let counters = &mut storage.counters;
         if limit.is_some_and(|limit| counters.segments_open >= limit) {
             return None;
@@ -25,6 +25,6 @@ impl Descriptor {
 
 impl Drop for Descriptor {
     fn drop(&mut self) {
-        self.world.inner.storage.borrow_mut().counters.segments_open -= 1;
+        self.world.volume.storage.borrow_mut().counters.segments_open -= 1;
     }
 }

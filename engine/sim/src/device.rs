@@ -1,20 +1,37 @@
-//! What the device does with a write: how long the bandwidth cap delays it, and where it lands.
+//! Device behavior: total failure, the bandwidth cap and misdirected writes.
 
 use engine::io::{BLOCK, FileName};
 
 use crate::world::World;
 
+/// The error rate of a failed disk, per million operations.
+const ALWAYS_PPM: u32 = 1_000_000;
+
 impl World {
+    /// Makes every operation on this disk fail with EIO.
+    pub fn fail_disk(&self) {
+        self.faults(|faults| faults.eio_ppm = ALWAYS_PPM);
+    }
+
+    /// Ends the I/O errors of this disk. Its files are kept.
+    pub fn repair_disk(&self) {
+        self.faults(|faults| faults.eio_ppm = 0);
+    }
+
+    pub(crate) fn has_disk_failed(&self) -> bool {
+        self.volume.faults.borrow().eio_ppm == ALWAYS_PPM
+    }
+
     /// Waits until the bandwidth cap lets these bytes through.
     pub(crate) async fn throttle(&self, bytes: u64) {
-        let Some(cap) = self.inner.faults.borrow().write_cap.filter(|_| bytes > 0) else { return };
-        let delay = self.inner.storage.borrow_mut().throttle.charge(cap, self.now().mono, bytes);
+        let Some(cap) = self.volume.faults.borrow().write_cap.filter(|_| bytes > 0) else { return };
+        let delay = self.volume.storage.borrow_mut().throttle.charge(cap, self.now().mono, bytes);
         self.sleep(delay).await;
     }
 
     /// Accounts for dirty pages that a flush writes from the page cache to the device.
     pub(crate) async fn write_back(&self, bytes: u64) {
-        self.inner.storage.borrow_mut().counters.bytes_written_back += bytes;
+        self.volume.storage.borrow_mut().counters.bytes_written_back += bytes;
         self.throttle(bytes).await;
     }
 
@@ -27,13 +44,13 @@ impl World {
         bytes: usize,
     ) -> Option<usize> {
         let (ppm, may_stray) = {
-            let faults = self.inner.faults.borrow();
+            let faults = self.volume.faults.borrow();
             (faults.stray_ppm, faults.may_stray(name))
         };
         if ppm == 0 || !may_stray || !self.random(|r| r.chance(ppm)) {
             return Some(at);
         }
-        self.inner.storage.borrow_mut().counters.strays += 1;
+        self.volume.storage.borrow_mut().counters.strays += 1;
         let positions = (file_len / BLOCK + 1).saturating_sub(bytes / BLOCK);
         let place = self.random(|r| (r.coin() && positions > 0).then(|| r.index(positions) * BLOCK));
         self.note(&[11, place.map_or(0, |p| p as u64 + 1)], || match place {

@@ -96,7 +96,7 @@ impl SimDisk {
     }
 
     fn storage<T>(&self, f: impl FnOnce(&mut crate::storage::Storage) -> T) -> T {
-        f(&mut self.world().inner.storage.borrow_mut())
+        f(&mut self.world().volume.storage.borrow_mut())
     }
 
     fn error(op: DiskOp, file: &FileName, fault: DiskFault, errno: i32) -> DiskError {
@@ -117,7 +117,7 @@ impl SimDisk {
             s.counters.ops += 1;
             s.counters.ops
         });
-        let faults = self.world().inner.faults.borrow();
+        let faults = self.world().volume.faults.borrow();
         let may = faults.eio_ops.is_empty() || faults.eio_ops.contains(&op);
         let draws = |ppm: u32| ppm > 0 && self.world().random(|r| r.chance(ppm));
         let fate = if faults.stall_at.contains(&number) || draws(faults.stall_ppm) {
@@ -138,7 +138,7 @@ impl SimDisk {
     async fn pass(&self, op: DiskOp) {
         let (usual, long) = delay_us(op);
         let (slow, late) = {
-            let faults = self.world().inner.faults.borrow();
+            let faults = self.world().volume.faults.borrow();
             (faults.buggify.slows(op), faults.late(op))
         };
         let us = self.world().random(|r| {
@@ -194,7 +194,7 @@ impl SimDisk {
 
     /// Whether a file may grow from `old` to `new` bytes.
     fn grows(&self, op: DiskOp, file: &FileName, old: usize, new: usize) -> DiskResult<()> {
-        let capacity = self.world().inner.faults.borrow().capacity;
+        let capacity = self.world().volume.faults.borrow().capacity;
         let more = new.saturating_sub(old) as u64;
         match capacity {
             Some(capacity) if more > 0 && self.storage(|s| s.used()) + more > capacity => {
@@ -215,15 +215,15 @@ impl SimDisk {
         let step = self.persist(DiskOp::Flush, &name, 0, 0).await;
         self.world().write_back(files.iter().map(|f| f.inode.borrow_mut().take_dirty_bytes()).sum()).await;
         let mut result = self.operate(DiskOp::Flush, &name).await;
-        if files.len() > 1 && self.world().inner.faults.borrow().eio_flush_of_many {
+        if files.len() > 1 && self.world().volume.faults.borrow().eio_flush_of_many {
             self.storage(|s| s.counters.faults += 1);
             result = Err(SimDisk::error(DiskOp::Flush, &name, DiskFault::Io, EIO));
         }
         for (file, mark) in files.iter().zip(marks) {
             match &result {
-                Ok(()) if self.world().inner.faults.borrow().lies_of_flush(&file.name, alone) => {}
+                Ok(()) if self.world().volume.faults.borrow().lies_of_flush(&file.name, alone) => {}
                 Ok(()) => file.inode.borrow_mut().flushed(mark),
-                Err(_) if self.world().inner.faults.borrow().drops_cache => {
+                Err(_) if self.world().volume.faults.borrow().drops_cache => {
                     file.inode.borrow_mut().dropped(mark);
                 }
                 Err(_) => self.world().random(|r| file.inode.borrow_mut().flush_failed(mark, r)),
@@ -235,7 +235,7 @@ impl SimDisk {
 
     /// These changes of names are durable.
     fn name(&self, changes: &[u64]) {
-        if self.world().inner.faults.borrow().lie != Some(SilentFault::Names) {
+        if self.world().volume.faults.borrow().lie != Some(SilentFault::Names) {
             self.storage(|s| s.synced(changes));
         }
     }
@@ -252,7 +252,7 @@ impl Disk for SimDisk {
     type File = File;
 
     fn take(&self, len: usize) -> Option<Buf> {
-        let refuses = self.world().inner.faults.borrow().buggify.refuse_memory
+        let refuses = self.world().volume.faults.borrow().buggify.refuse_memory
             && self.world().random(|r| r.chance(REFUSED_PPM));
         let noise = self.world().random(|r| r.bits() as u8);
         let credit = if refuses { None } else { self.inner.pool.try_take(Credits::cost(len)) };
@@ -289,7 +289,7 @@ impl Disk for SimDisk {
     }
 
     fn files_max(&self) -> usize {
-        self.world().inner.faults.borrow().files_max.unwrap_or(FILES_MAX)
+        self.world().volume.faults.borrow().files_max.unwrap_or(FILES_MAX)
     }
 
     async fn open(&self, name: &FileName, how: Open) -> DiskResult<File> {
@@ -352,12 +352,12 @@ impl Disk for SimDisk {
 
     async fn read_cached(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
         let chunk = self.read(file, at, len).await?;
-        let late = self.world().inner.faults.borrow().cache_late;
+        let late = self.world().volume.faults.borrow().cache_late;
         if !late.is_zero() {
             self.world().sleep(late).await;
         }
         self.storage(|s| s.counters.bytes_read_cached += chunk.len() as u64);
-        Ok(if self.world().inner.faults.borrow().cache_rots { chunk.rotten() } else { chunk })
+        Ok(if self.world().volume.faults.borrow().cache_rots { chunk.rotten() } else { chunk })
     }
 
     async fn read_beside(&self, file: &File, parts: &[(u64, usize)]) -> Vec<DiskResult<Chunk>> {
@@ -382,7 +382,7 @@ impl Disk for SimDisk {
         let marks: Vec<u64> = others.iter().map(|f| f.inode.borrow().mark()).collect();
         let flushed = self.flush(file).await;
         for (other, mark) in others.iter().zip(marks) {
-            if flushed.is_ok() && !self.world().inner.faults.borrow().lies_of_flush(&file.name, true) {
+            if flushed.is_ok() && !self.world().volume.faults.borrow().lies_of_flush(&file.name, true) {
                 other.inode.borrow_mut().flushed_in_place(mark);
             }
         }
@@ -497,7 +497,7 @@ impl Disk for SimDisk {
         if len > max {
             return Err(SimDisk::error(DiskOp::Read, name, DiskFault::TooLarge, 0));
         }
-        let is_bad = self.world().inner.faults.borrow().breaks_read_of(name, 0..u64::MAX);
+        let is_bad = self.world().volume.faults.borrow().breaks_read_of(name, 0..u64::MAX);
         if is_bad || !inode.borrow().is_readable(0..len) {
             return Err(SimDisk::error(DiskOp::Read, name, DiskFault::Io, EIO));
         }
@@ -521,7 +521,7 @@ impl Disk for SimDisk {
     async fn space(&self) -> DiskResult<DiskSpace> {
         /// What a disk without a limit says.
         const PLENTY: u64 = 1 << 40;
-        let total = self.world().inner.faults.borrow().capacity.unwrap_or(PLENTY);
+        let total = self.world().volume.faults.borrow().capacity.unwrap_or(PLENTY);
         Ok(DiskSpace { free: total.saturating_sub(self.storage(|s| s.used())), total })
     }
 }
@@ -539,11 +539,11 @@ impl SimDisk {
         let blocks = blocks(at, chunk.len());
         let at = at as usize;
         let mut fate = self.begin(DiskOp::Write);
-        if self.world().inner.faults.borrow().stalls_write_of(&file.name) {
+        if self.world().volume.faults.borrow().stalls_write_of(&file.name) {
             self.storage(|s| s.counters.faults += 1);
             fate = IoOutcome::Stalls;
         }
-        if self.world().inner.faults.borrow().breaks_write_of(&file.name) {
+        if self.world().volume.faults.borrow().breaks_write_of(&file.name) {
             self.storage(|s| s.counters.faults += 1);
             fate = IoOutcome::Eio;
         }
@@ -557,7 +557,7 @@ impl SimDisk {
         }
         if let Some(place) = place {
             let write = Write { at: place, bytes, astray: place != at };
-            self.world().inner.under_way.borrow_mut().insert(number, (file.inode.clone(), write));
+            self.world().volume.in_flight.borrow_mut().insert(number, (file.inode.clone(), write));
         }
         if fate == IoOutcome::Stalls {
             // Never seen again, and neither is its buffer.
@@ -572,15 +572,15 @@ impl SimDisk {
         self.pass(DiskOp::Write).await;
         if fate == IoOutcome::Eio {
             if self.world().random(|r| r.coin()) {
-                self.world().inner.under_way.borrow_mut().remove(&number);
+                self.world().volume.in_flight.borrow_mut().remove(&number);
             }
-            if self.world().inner.faults.borrow().lies_of_write(&file.name) {
+            if self.world().volume.faults.borrow().lies_of_write(&file.name) {
                 return Ok(());
             }
             return Err(SimDisk::error(DiskOp::Write, &file.name, DiskFault::Io, EIO));
         }
         drop(under_way);
-        self.world().inner.faults.borrow_mut().heal(&file.name, blocks);
+        self.world().volume.faults.borrow_mut().heal(&file.name, blocks);
         self.persisted(step).await;
         Ok(())
     }
@@ -591,7 +591,8 @@ impl SimDisk {
             s.counters.note_file_read(&file.name);
         });
         let fate = self.begin(DiskOp::Read);
-        if fate == IoOutcome::Works && self.world().inner.faults.borrow().breaks_read_of(&file.name, blocks) {
+        if fate == IoOutcome::Works && self.world().volume.faults.borrow().breaks_read_of(&file.name, blocks)
+        {
             self.storage(|s| s.counters.faults += 1);
             return IoOutcome::Eio;
         }

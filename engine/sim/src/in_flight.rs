@@ -11,7 +11,7 @@ pub(crate) struct InFlightGuard<'a> {
 impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
         // What the kernel was given it carries out, also when nobody waits for it any longer.
-        let write = self.world.inner.under_way.borrow_mut().remove(&self.number);
+        let write = self.world.volume.in_flight.borrow_mut().remove(&self.number);
         if let Some((inode, write)) = write {
             inode.borrow_mut().write(write);
         }

@@ -3,7 +3,7 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | [`world`] | [`World`]: one machine, with an executor, virtual time and a disk; it can crash and restart |
+//! | [`world`] | [`World`]: one machine, with an executor, virtual time and disks; it can crash and restart |
 //! | [`universe`] | [`Universe`]: several machines that share a virtual clock |
 //! | [`network`] | [`Net`]: connections between machines, which can be refused, stall or break |
 //! | [`disk`] | [`SimDisk`]: implements `engine::io::Disk` |
@@ -13,6 +13,7 @@
 //! | [`start`] | recovers a broker's storage without starting the rest of the broker |
 //! | [`null`] | [`NullDisk`]: discards all data, so that benchmarks measure only the engine |
 //! | [`storage`], `inode` | directory entries and file contents, split into durable and cached state |
+//! | `volume` | one of a machine's disks |
 //! | `memory` | the I/O buffer pool |
 //! | `trace` | the event trace and its hash |
 //! | [`quorum`] | simulation of the metadata quorum alone |
@@ -52,6 +53,7 @@ pub mod storage;
 mod tamper;
 mod trace;
 pub mod universe;
+mod volume;
 pub mod world;
 
 pub use bandwidth::WriteCap;

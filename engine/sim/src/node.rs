@@ -9,19 +9,20 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::base::Signal;
+use engine::base::{CoreId, Signal};
 use engine::config::{BrokerSettings, Layer, Listener, Origin};
 use engine::io::DiskResult;
 use engine::metadata::Credentials;
 use engine::node::{
     Booted, Client, ClientSecurity, CloseReason, ClusterArgs, Core, CoreArgs, CoreSizes, DirectoryStatus,
-    FrameOutcome, LastWrite, MigratingConnection, Outbox, OutboxSocket, PeerSetup, ReadMemoryPressure,
-    RecordBytes, RequestHandler, Service, Setup, boot_broker, open_core, start_cores,
+    FrameOutcome, LastWrite, LogDir, MigratingConnection, Outbox, OutboxSocket, PeerSetup,
+    ReadMemoryPressure, RecordBytes, RequestHandler, Service, Setup, boot_broker, open_core, start_cores,
 };
 use engine::shard::SpaceTurns;
 use uuid::Uuid;
 use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer};
 
+use crate::disk::SimDisk;
 use crate::network::Net;
 use crate::runtime::{SimRuntime, Socket};
 use crate::world::World;
@@ -91,7 +92,33 @@ pub fn setup(cores: u16, settings: &[(&str, &str)]) -> Setup {
         last_write: LastWrite::default(),
         tight_cores: ReadMemoryPressure::default(),
         space_turns: SpaceTurns::default(),
+        extra_dirs: Vec::new(),
+        is_metadata_only: false,
     }
+}
+
+/// The path of the log directory on a machine's disk.
+#[must_use]
+pub fn log_dir_path(disk: usize) -> String {
+    if disk == 0 { "/data".to_owned() } else { format!("/data{disk}") }
+}
+
+/// Gives a broker a log directory on each of these [disks](World::log_dir), each with `setup.cores` cores. Disk 0 is always
+/// used, and holds the metadata. A disk that has [failed](World::fail_disk) is not opened.
+pub fn with_log_dirs(setup: &mut Setup, world: &World, disks: &[usize]) {
+    let cores_each = setup.cores;
+    for &disk in disks.iter().filter(|disk| **disk != 0) {
+        let (high, low) = setup.directory.as_u64_pair();
+        let cores = if world.log_dir(disk).has_disk_failed() { 0 } else { cores_each };
+        let dir = LogDir::new(Uuid::from_u64_pair(high ^ low, disk as u64), log_dir_path(disk), cores);
+        setup.extra_dirs.push(dir);
+        setup.cores += cores;
+    }
+}
+
+/// Opens the disk of a log directory. The low half of the directory ID is the disk's number.
+fn open_disk(world: &World, dir: &LogDir) -> SimDisk {
+    world.log_dir(dir.id.as_u64_pair().1 as usize).disk(POOL_BYTES)
 }
 
 impl SimNode {
@@ -123,17 +150,19 @@ impl SimNode {
     ) -> Result<SimNode, String> {
         let runtime = SimRuntime::new(world.clone(), true);
         let setup = Arc::new(setup);
-        let disk = world.disk(POOL_BYTES);
+        let dirs = setup.log_dirs();
+        let disks: Vec<_> =
+            dirs.iter().filter(|dir| dir.cores > 0).map(|dir| open_disk(world, dir)).collect();
         let boot_network = cluster.map(|(net, machine, _)| net.of(machine));
         let peers = boot_network.as_ref().zip(cluster.map(|(.., peers)| peers));
         let Booted { seeds, registration, member, deleted } =
-            boot_broker(&runtime, &disk, &setup, peers, pending::<()>()).await.map_err(|e| e.to_string())?;
-        let (mut member, mut disk) = (Some(member), Some(disk));
+            boot_broker(&runtime, &disks, &setup, peers, pending::<()>()).await.map_err(|e| e.to_string())?;
+        let (mut member, mut disk) = (Some(member), disks.into_iter().next());
         let (mut opening, mut opened) = (Vec::new(), Vec::new());
-        for seed in seeds {
+        for (core, seed) in (0..).map(CoreId).zip(seeds) {
             let args = CoreArgs {
                 runtime: runtime.clone(),
-                disk: disk.take().unwrap_or_else(|| world.disk(POOL_BYTES)),
+                disk: disk.take().unwrap_or_else(|| open_disk(world, dirs.of_core(core))),
                 member: member.take(),
                 apply: Box::new(|_| {}),
             };

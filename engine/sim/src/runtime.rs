@@ -84,7 +84,7 @@ impl Runtime for SimRuntime {
     }
 
     async fn sleep(&self, time: Duration) {
-        let may = self.world.inner.faults.borrow().buggify.late_timers;
+        let may = self.world.volume.faults.borrow().buggify.late_timers;
         let is_late = may && self.world.random(|r| r.chance(Buggify::FIRES_PPM));
         self.world.sleep(if is_late { time + LATE } else { time }).await;
     }

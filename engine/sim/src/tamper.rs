@@ -35,7 +35,7 @@ impl World {
     /// Takes an atomic snapshot of the disk. The broker may be running.
     #[must_use]
     pub fn snapshot_disk(&self) -> DiskSnapshot {
-        DiskSnapshot(self.inner.storage.borrow().flushed_copy())
+        DiskSnapshot(self.volume.storage.borrow().flushed_copy())
     }
 
     /// Ends every task and rolls the disk back to a snapshot.
@@ -43,13 +43,13 @@ impl World {
         self.kill();
         let mut restored = snapshot.0.flushed_copy();
         restored.counters = self.counters();
-        self.inner.storage.replace(restored);
+        self.volume.storage.replace(restored);
     }
 
     /// The paths of the files that `pick` accepts, in order.
     #[must_use]
     pub fn file_names(&self, pick: impl Fn(&str) -> bool) -> Vec<String> {
-        let storage = self.inner.storage.borrow();
+        let storage = self.volume.storage.borrow();
         storage.seen_files().map(|(name, _)| name).filter(|name| pick(name)).map(str::to_owned).collect()
     }
 
@@ -58,7 +58,7 @@ impl World {
     /// # Panics
     /// If the file does not exist.
     pub fn edit_file(&self, name: &str, edit: impl FnOnce(&mut Vec<u8>)) {
-        let file = self.inner.storage.borrow().file(&FileName::new(name.to_owned()));
+        let file = self.volume.storage.borrow().file(&FileName::new(name.to_owned()));
         let file = file.ok().flatten().expect("the file to edit exists");
         let mut bytes = file.borrow().as_seen();
         edit(&mut bytes);
@@ -67,14 +67,14 @@ impl World {
 
     /// Counts pages of a file as corrupt without changing them, because their contents are stored in a corrupt place.
     pub(crate) fn mark_corrupt(&self, name: &FileName, pages: Range<usize>) {
-        if let Ok(Some(file)) = self.inner.storage.borrow().file(name) {
+        if let Ok(Some(file)) = self.volume.storage.borrow().file(name) {
             file.borrow_mut().missed(pages.start * BLOCK, pages.len() * BLOCK);
         }
     }
 
     /// Durably removes a file, or a directory with its contents.
     pub fn remove_file(&self, name: &str) {
-        let mut storage = self.inner.storage.borrow_mut();
+        let mut storage = self.volume.storage.borrow_mut();
         storage.remove(&FileName::new(name.to_owned()));
         let changes = storage.all_names();
         storage.synced(&changes);
@@ -83,7 +83,7 @@ impl World {
     /// Corrupts a file and returns the chosen position. A file without a non-zero byte is left alone.
     pub fn corrupt_file(&self, name: &str, corruption: Corruption) -> Option<usize> {
         let mut random = self.random(Random::split);
-        let position = non_zero_position(&self.inner.storage.borrow().content(name)?, &mut random)?;
+        let position = non_zero_position(&self.volume.storage.borrow().content(name)?, &mut random)?;
         match corruption {
             Corruption::FlipBit => self.edit_file(name, |bytes| bytes[position] ^= 1 << random.index(8)),
             Corruption::ZeroBlock => self.edit_file(name, |bytes| {

@@ -17,10 +17,11 @@ use engine::io::FileName;
 use crate::clock_model::ClockModel;
 use crate::disk::SimDisk;
 use crate::faults::{CrashPoint, Faults};
-use crate::inode::{InFlightWrite, PageCorruption};
+use crate::inode::PageCorruption;
 use crate::random::Random;
 use crate::storage::{Counters, Storage};
 use crate::trace::Trace;
+use crate::volume::Volume;
 
 /// More steps than any job of a test needs: a job that takes them runs in a circle.
 pub const STEPS_MAX: u64 = 4_000_000;
@@ -31,12 +32,14 @@ pub const WALL_AT_START: i64 = 1_700_000_000_000;
 /// A machine. Cloning shares it. Dropping the original ends its tasks, whose clones would otherwise leak the disk.
 pub struct World {
     pub(crate) inner: Rc<Inner>,
+    /// The disk that this handle's disk operations apply to.
+    pub(crate) volume: Rc<Volume>,
     is_original: bool,
 }
 
 impl Clone for World {
     fn clone(&self) -> World {
-        World { inner: self.inner.clone(), is_original: false }
+        World { inner: self.inner.clone(), volume: self.volume.clone(), is_original: false }
     }
 }
 
@@ -60,13 +63,10 @@ pub(crate) struct Inner {
     clock: Cell<u64>,
     steps: Cell<u64>,
     random: RefCell<Random>,
-    pub(crate) storage: RefCell<Storage>,
-    pub(crate) faults: RefCell<Faults>,
-    pub(crate) under_way: RefCell<BTreeMap<u64, InFlightWrite>>,
+    volumes: RefCell<BTreeMap<usize, Rc<Volume>>>,
     /// Rises with every crash: what belongs to an older life is void.
     pub(crate) life: Cell<u64>,
-    cut_at: Cell<Option<CrashPoint>>,
-    /// It stopped there.
+    /// The machine stopped at a crash point.
     is_cut: Cell<bool>,
     /// What the wall clock says beyond the time that passed, ms.
     wall_ahead_ms: Cell<i64>,
@@ -152,6 +152,7 @@ impl World {
     /// A machine with an empty disk.
     #[must_use]
     pub fn new(seed: u64) -> World {
+        let volume = Rc::new(Volume::new());
         let inner = Inner {
             tasks: RefCell::default(),
             next_task: Cell::new(0),
@@ -161,11 +162,8 @@ impl World {
             clock: Cell::new(0),
             steps: Cell::new(0),
             random: RefCell::new(Random::new(seed)),
-            storage: RefCell::new(Storage::new()),
-            faults: RefCell::default(),
-            under_way: RefCell::default(),
+            volumes: RefCell::new([(0, volume.clone())].into()),
             life: Cell::new(0),
-            cut_at: Cell::new(None),
             is_cut: Cell::new(false),
             wall_ahead_ms: Cell::new(0),
             belief: Cell::new(ClockModel::of(WALL_AT_START)),
@@ -174,7 +172,15 @@ impl World {
             checks: RefCell::default(),
             never_checks: Cell::new(false),
         };
-        World { inner: Rc::new(inner), is_original: true }
+        World { inner: Rc::new(inner), volume, is_original: true }
+    }
+
+    /// The same machine, with faults, counters and file operations that apply to disk `number`. The default is disk 0.
+    #[must_use]
+    pub fn log_dir(&self, number: usize) -> World {
+        let mut volumes = self.inner.volumes.borrow_mut();
+        let volume = volumes.entry(number).or_insert_with(|| Rc::new(Volume::new())).clone();
+        World { inner: self.inner.clone(), volume, is_original: false }
     }
 
     /// A core's view of the disk, with a pool of its own of `pool_bytes`.
@@ -185,41 +191,41 @@ impl World {
 
     /// Changes what goes wrong from now on.
     pub fn faults(&self, change: impl FnOnce(&mut Faults)) {
-        change(&mut self.inner.faults.borrow_mut());
+        change(&mut self.volume.faults.borrow_mut());
     }
 
     /// Gives the disk so many bytes, or all it wants; how many it had.
     pub(crate) fn capacity(&self, bytes: Option<u64>) -> Option<u64> {
-        std::mem::replace(&mut self.inner.faults.borrow_mut().capacity, bytes)
+        std::mem::replace(&mut self.volume.faults.borrow_mut().capacity, bytes)
     }
 
     /// What has been done to the disk since the world began.
     #[must_use]
     pub fn counters(&self) -> Counters {
-        self.inner.storage.borrow().counters.clone()
+        self.volume.storage.borrow().counters.clone()
     }
 
     /// Steps that changed the disk so far, see [`Counters::persist_steps`].
     #[must_use]
     pub fn persist_steps(&self) -> u64 {
-        self.inner.storage.borrow().counters.persist_steps
+        self.volume.storage.borrow().counters.persist_steps
     }
 
     /// Bytes that all files together have.
     #[must_use]
     pub fn used(&self) -> u64 {
-        self.inner.storage.borrow().used()
+        self.volume.storage.borrow().used()
     }
 
     /// Whether there is a file whose name `pick` accepts.
     #[must_use]
     pub fn has_file(&self, pick: impl Fn(&str) -> bool) -> bool {
-        self.inner.storage.borrow().has_file(pick)
+        self.volume.storage.borrow().has_file(pick)
     }
 
     /// Whether operations may fail now, or no longer did a moment ago.
     pub(crate) fn has_errors(&self) -> bool {
-        self.inner.storage.borrow().counters.faults > 0
+        self.volume.storage.borrow().counters.faults > 0
     }
 
     /// Time passes at once: what was due meanwhile is late.
@@ -266,7 +272,7 @@ impl World {
 
     /// The machine stops at that step, if it comes there: what it does then is never heard of.
     pub fn cut_at(&self, cut: Option<CrashPoint>) {
-        self.inner.cut_at.set(cut);
+        self.volume.cut_at.set(cut);
     }
 
     /// Whether it stopped where [`World::cut_at`] said. It goes on only after a crash.
@@ -276,7 +282,7 @@ impl World {
     }
 
     pub(crate) fn stops_at(&self, here: CrashPoint) -> bool {
-        let stops = self.inner.cut_at.get() == Some(here);
+        let stops = self.volume.cut_at.get() == Some(here);
         self.inner.is_cut.set(self.inner.is_cut.get() || stops);
         stops
     }
@@ -284,33 +290,33 @@ impl World {
     /// The files on the platter whose names `pick` accepts, with what they hold.
     #[must_use]
     pub fn files(&self, pick: impl Fn(&str) -> bool) -> Vec<(String, Vec<u8>)> {
-        let files = self.inner.storage.borrow().files(pick);
+        let files = self.volume.storage.borrow().files(pick);
         files.into_iter().map(|(name, inode)| (name, inode.borrow().on_platter())).collect()
     }
 
     /// What a reader is given of a file: also what is not on the platter yet.
     pub(crate) fn as_seen(&self, name: &FileName) -> Vec<u8> {
-        let file = self.inner.storage.borrow().file(name).ok().flatten();
+        let file = self.volume.storage.borrow().file(name).ok().flatten();
         file.map_or_else(Vec::new, |inode| inode.borrow().as_seen())
     }
 
     /// A page of a file is damaged on the platter. False if there is nothing to damage.
     pub fn harm(&self, name: &str, page: usize, harm: PageCorruption) -> bool {
         let mut random = self.random(Random::split);
-        self.inner.storage.borrow_mut().harm(name, page, harm, &mut random)
+        self.volume.storage.borrow_mut().harm(name, page, harm, &mut random)
     }
 
     /// The pages of a file that at some time held something else than what was written there last.
     #[must_use]
     pub fn damaged(&self, name: &FileName) -> BTreeSet<usize> {
-        let file = self.inner.storage.borrow().file(name).ok().flatten();
+        let file = self.volume.storage.borrow().file(name).ok().flatten();
         file.map_or_else(BTreeSet::new, |inode| inode.borrow().damaged().clone())
     }
 
     /// Whether any of the files that `pick` accepts was ever damaged.
     #[must_use]
     pub fn is_damaged(&self, pick: impl Fn(&str) -> bool) -> bool {
-        let storage = self.inner.storage.borrow();
+        let storage = self.volume.storage.borrow();
         storage.seen_files().any(|(name, inode)| pick(name) && !inode.borrow().damaged().is_empty())
     }
 
@@ -480,29 +486,28 @@ impl World {
     /// The next disks and tasks are those of a machine that starts again.
     pub fn crash(&self) {
         self.inner.life.set(self.inner.life.get() + 1);
-        let under_way = std::mem::take(&mut *self.inner.under_way.borrow_mut());
+        let in_flight: Vec<_> = self.inner.volumes.borrow().values().map(|v| v.in_flight.take()).collect();
         self.stop();
-        let mut random = self.random(Random::split);
-        self.inner.storage.borrow_mut().crash(under_way.into_values().collect(), &mut random);
+        for (volume, writes) in self.inner.volumes.borrow().values().zip(in_flight) {
+            volume.lose_power(writes, self.random(Random::split));
+        }
     }
 
     /// Ends every task, as `kill -9` would: the kernel goes on with what it was given.
     pub fn kill(&self) {
         self.inner.life.set(self.inner.life.get() + 1);
-        for (inode, write) in std::mem::take(&mut *self.inner.under_way.borrow_mut()).into_values() {
-            inode.borrow_mut().write(write);
-        }
+        self.inner.volumes.borrow().values().for_each(|volume| volume.complete_writes());
         self.stop();
     }
 
     /// Cuts the power, and another disk takes the place of this one: an empty one.
     pub fn exchange_disk(&self) {
         self.crash();
-        self.inner.storage.replace(Storage::new());
+        self.volume.storage.replace(Storage::new());
     }
 
     fn stop(&self) {
-        self.inner.cut_at.set(None);
+        self.inner.volumes.borrow().values().for_each(|volume| volume.cut_at.set(None));
         self.inner.is_cut.set(false);
         let checks = std::mem::take(&mut *self.inner.checks.borrow_mut());
         drop(checks);

@@ -29,7 +29,8 @@ struct Found {
 }
 
 /// Short searches miss these bugs. `clusters/planted_bugs.rs` has a script that detects each.
-const SCRIPTED: [Bug; 7] = [
+const SCRIPTED: [Bug; 8] = [
+    Bug::MoveWithoutIntent,
     Bug::DenyUnsettled,
     Bug::AcceptStaleIsrChange,
     Bug::AcceptStaleProposal,
@@ -75,6 +76,8 @@ fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
         Bug::RememberCompactedAborts => &[Transactions, Compaction],
         Bug::CommitUnderAnyEpoch => &[Transactions, Divergence],
         Bug::KeepStaleReplica => &[Transactions, Compaction, Rollback],
+        Bug::MoveWithoutLastPass => &[LogDirs],
+        Bug::MoveUnflushedCopy => &[LogDirs, Crashes, Outages],
         Bug::TrustRestartedReplica => &[Rollback],
         _ => return None,
     })

@@ -179,6 +179,12 @@ bugs! {
     ForgetLostCopies,
     /// Replicas that went to other brokers stay.
     KeepMoved,
+    /// The files of a replica that moves to another log directory are not flushed there.
+    MoveUnflushedCopy,
+    /// A move between log directories omits the bytes that were written during the online copy.
+    MoveWithoutLastPass,
+    /// A move between log directories is proposed without a stored intent.
+    MoveWithoutIntent,
     /// Who waits is answered for what a later leader has put in the place of what he sent.
     AnswerForReplaced,
     /// Nobody takes the place of a broker that is gone.

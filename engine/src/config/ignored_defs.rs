@@ -10,7 +10,7 @@ const ASSIGNED_AT_ONCE: Support = Support::NoEffect("group assignments are recom
 const CHECKPOINTS: Support = Support::NoEffect("the journals record which data has been flushed");
 const GROUPS: Support = Support::NoEffect("coordinators run on the broker's cores and have no such options");
 const METRICS: Support = Support::NoEffect("metrics are served over HTTP at admin.listen");
-const ONE_DIRECTORY: Support = Support::NoEffect("there is only one data directory");
+const FAILED_DIRECTORY: Support = Support::NoEffect("a broker keeps running when a log directory fails");
 const ONE_NODE: Support =
     Support::NoEffect("Ringlog has its own metadata quorum and log, to which KRaft's tuning does not apply");
 const PEERS: Support = Support::NoEffect(
@@ -118,14 +118,13 @@ pub(super) const DEFS: &[Def] = &[
     kept("inter.broker.listener.name", Kind::Text, None, PEERS),
     kept("kafka.metrics.polling.interval.secs", int(1), Some("10"), METRICS),
     kept("kafka.metrics.reporters", Kind::List(&[]), Some(""), METRICS),
-    kept("log.dir.failure.timeout.ms", long(1), Some("30000"), ONE_DIRECTORY),
+    kept("log.dir.failure.timeout.ms", long(1), Some("30000"), FAILED_DIRECTORY),
     kept("log.flush.offset.checkpoint.interval.ms", int(0), Some("60000"), CHECKPOINTS),
     kept("log.flush.scheduler.interval.ms", long(i64::MIN), Some("9223372036854775807"), CHECKPOINTS),
     kept("log.flush.start.offset.checkpoint.interval.ms", int(0), Some("60000"), CHECKPOINTS),
     kept("log.remote.copy.lag.bytes", long(-1), Some("-1"), TIERING).dynamic(),
     kept("log.remote.copy.lag.ms", long(-1), Some("0"), TIERING).dynamic(),
     kept("max.request.partition.size.limit", int(1), Some("2000"), ONE_NODE),
-    kept("metadata.log.dir", Kind::Text, None, ONE_NODE),
     kept("metadata.log.max.record.bytes.between.snapshots", long(1), Some("20971520"), ONE_NODE),
     kept("metadata.log.max.snapshot.interval.ms", long(0), Some("3600000"), ONE_NODE),
     kept("metadata.log.segment.bytes", int(8_388_608), Some("1073741824"), ONE_NODE),
@@ -171,7 +170,6 @@ pub(super) const DEFS: &[Def] = &[
     kept("remote.log.storage.manager.class.path", Kind::Text, None, TIERING),
     kept("remote.log.storage.manager.impl.prefix", Kind::Text, Some("rsm.config."), TIERING),
     kept("remote.log.storage.system.enable", Kind::Bool, Some("false"), TIERING),
-    kept("replica.alter.log.dirs.io.max.bytes.per.second", long(0), Some("9223372036854775807"), REPLICATION).dynamic(),
     kept("replica.fetch.backoff.ms", int(0), Some("1000"), REPLICATION),
     kept("replica.fetch.min.bytes", int(i32::MIN), Some("1"), REPLICATION),
     kept("replica.fetch.response.max.bytes", int(0), Some("10485760"), REPLICATION),

@@ -25,6 +25,7 @@ impl<R: Runtime> Core<R> {
         }
         for entry in old.topics_changed_from(Some(&new)).filter(|t| new.topic_by_id(t.topic.id).is_none()) {
             self.groups.delete_topic_offsets(&entry.topic.name);
+            self.context.traffic.remove(entry.topic.id);
             entry.topic.keyed().for_each(|(key, _)| self.shard.host().forget_moved(key));
             for key in self.context.own_partitions(entry) {
                 let (core, topic) = (self.clone(), entry.topic.name.clone());
@@ -57,20 +58,30 @@ impl<R: Runtime> Core<R> {
                     };
                     let removed = self.context.own_partitions(before).filter(|&key| !holds(entry, key));
                     removed.for_each(|key| self.mover.start_replica_removal(key));
+                    let changes_directory = |key: PartitionKey| {
+                        let [old, new] =
+                            [before, entry].map(|entry| &entry.topic.partitions[key.index as usize]);
+                        self.node.directory_of(old) != self.node.directory_of(new)
+                    };
                     let moved = |key: &PartitionKey| holds(entry, *key) && !owns(entry, *key);
                     for key in self.context.own_partitions(before).filter(moved) {
                         // The planted bug spares core 0, whose metadata changes would otherwise never finish.
                         if self.id != CoreId(0) && planted(Bug::AnswerForMoved) {
                             return;
                         }
-                        if !self.shard.host().complete_move_out(key) {
+                        if changes_directory(key) {
+                            self.mover.leave_directory(
+                                key,
+                                entry.topic.partitions[key.index as usize].leader_epoch,
+                            );
+                        } else if !self.shard.host().complete_move_out(key) {
                             // The move was committed, but the task that proposed it never learned the outcome.
                             let partition = &entry.topic.partitions[key.index as usize];
                             self.mover.move_partition(key, self.node.core_of(partition));
                         }
                     }
                     for key in self.context.own_partitions(entry) {
-                        if key.index >= old_partition_count || !holds(before, key) {
+                        if key.index >= old_partition_count || !holds(before, key) || changes_directory(key) {
                             self.mover.host_partition(entry, key);
                         } else if before.settings != entry.settings || !owns(before, key) {
                             self.shard.update(key, TopicSettings::clone(&entry.settings));

@@ -20,6 +20,7 @@ use super::limits::FETCH_SESSION_BYTES_MAX;
 use super::liveness::state::BrokerLiveness;
 use super::measure::counters::Counters;
 use super::measure::stages::StageClocks;
+use super::moves::directory_move::DirectoryMover;
 use super::moves::state::PartitionMover;
 use super::peers::queues::PeerRpc;
 use super::process::Node;
@@ -31,6 +32,7 @@ use super::repair::state::ReplicaRepair;
 use super::replicas::state::ReplicaManager;
 use super::start::core_args::{ApplySettings, CoreArgs};
 use super::start::setup::Setup;
+use super::status::StatusExchange;
 use super::sync::local_lock::LocalLock;
 use super::sync::offload::OffloadLimiter;
 use super::transactions::markers::MarkerWriter;
@@ -62,6 +64,8 @@ pub struct Core<R: Runtime> {
     pub context: Rc<CoreContext<R>>,
     /// Connections and requests to other brokers.
     pub peers: Rc<PeerRpc<R>>,
+    /// Status reports for the admin pages.
+    pub status: Rc<StatusExchange<R>>,
     /// Changes the cluster metadata.
     pub metadata: Rc<QuorumClient<R>>,
     /// Delayed produce and fetch requests.
@@ -108,6 +112,7 @@ pub(super) struct ControlPlane<R: Runtime> {
     pub(super) quorum: Rc<MetadataQuorum<R>>,
     pub(super) liveness: Rc<BrokerLiveness<R>>,
     controller: Rc<ClusterController<R>>,
+    directory_mover: Rc<DirectoryMover<R>>,
 }
 
 impl<R: Runtime> Core<R> {
@@ -142,7 +147,7 @@ impl<R: Runtime> Core<R> {
             FetchPlanner::new(&context, &shard, &purgatory, &replicas, &repair, &leases, &copy_budget);
         let no_tasks: TaskSpawner<group::Coordinator> = Rc::new(|_, task| match task {});
         let group_coordinators = CoordinatorRuntime::new(&context, &shard, &replicas, &repair, &no_tasks);
-        let groups = Groups::new(&context, &shard, &group_coordinators);
+        let groups = Groups::new(&context, &shard, &peers, &group_coordinators);
         let markers = MarkerWriter::new(&context, &shard, &peers, &groups);
         let txn_coordinators =
             CoordinatorRuntime::new(&context, &shard, &replicas, &repair, &markers.spawner());
@@ -151,7 +156,8 @@ impl<R: Runtime> Core<R> {
         let control = quorum.map(|quorum| {
             let liveness = BrokerLiveness::new(&context, &disk, &peers, &quorum, &replicas);
             let controller = ClusterController::new(&context, &peers, &quorum, &replicas, &liveness);
-            ControlPlane { quorum, liveness, controller }
+            let directory_mover = DirectoryMover::new(&context, &disk, &metadata, &mover);
+            ControlPlane { quorum, liveness, controller, directory_mover }
         });
 
         let core = context.register(Core {
@@ -161,6 +167,7 @@ impl<R: Runtime> Core<R> {
             counters: context.counters.clone(),
             clocks: context.clocks.clone(),
             context: context.clone(),
+            status: StatusExchange::new(&context, &peers),
             peers,
             metadata,
             purgatory,
@@ -250,6 +257,10 @@ impl<R: Runtime> Core<R> {
         &self.control().liveness
     }
 
+    pub(super) fn directory_mover(&self) -> &Rc<DirectoryMover<R>> {
+        &self.control().directory_mover
+    }
+
     pub(super) fn controller(&self) -> &Rc<ClusterController<R>> {
         &self.control().controller
     }
@@ -270,6 +281,12 @@ impl<R: Runtime> Core<R> {
     #[must_use]
     pub fn catalog(&self) -> Rc<Catalog> {
         self.context.catalog()
+    }
+
+    /// The cluster ID that clients see.
+    #[must_use]
+    pub fn cluster_name(&self) -> String {
+        crate::metadata::cluster_name::effective(self.catalog().image(), self.node.cluster)
     }
 
     /// See [`CoreContext::begin_work`].

@@ -7,10 +7,11 @@ use uuid::Uuid;
 
 use crate::base::{CoreId, NodeId};
 use crate::config::{BrokerSettings, Listener};
-use crate::metadata::{Image, Partition, ProgressFile, ReplicaKey, StartHistory};
+use crate::metadata::{Image, MoveIntent, Partition, ProgressFile, ReplicaKey, StartHistory};
 use crate::node::clients::ClientSecurity;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::directory_status::DirectoryStatus;
+use crate::node::log_dirs::LogDirs;
 
 /// The broker's identity and startup settings, shared by all cores. Only `slots`, `clients`, `is_unreachable`,
 /// `is_diverged` and `directory_status` change at run time.
@@ -50,14 +51,32 @@ pub struct Node {
     pub clients: Arc<ClientSecurity>,
     /// Whether the data directory is still present and writable.
     pub directory_status: Arc<DirectoryStatus>,
+    /// All log directories. The first is the data directory of the fields above, which holds the metadata.
+    pub log_dirs: LogDirs,
+    /// The moves between log directories that earlier runs did not complete.
+    pub abandoned_moves: Vec<MoveIntent>,
 }
 
 impl Node {
-    /// The core that owns a partition. The metadata stores the assignment, which wraps around if this broker has fewer
-    /// cores than the broker that made it.
+    /// The core that owns a partition. If its log directory is not open, requests go to core 0, which does not host it.
     #[must_use]
     pub fn core_of(&self, partition: &Partition) -> CoreId {
-        CoreId(partition.core.0 % self.cores)
+        self.hosting_core(partition).unwrap_or_default()
+    }
+
+    fn hosting_core(&self, partition: &Partition) -> Option<CoreId> {
+        self.log_dirs.core_in(self.directory_of(partition), partition.core)
+    }
+
+    /// The log directory of this broker's replica of a partition.
+    #[must_use]
+    pub fn directory_of(&self, partition: &Partition) -> Uuid {
+        partition.directory_on(self.id, &self.abandoned_moves)
+    }
+
+    /// Whether this broker has several log directories, or still has replicas in a removed one.
+    pub(super) fn uses_several_directories(&self, image: &Image) -> bool {
+        self.log_dirs.len() > 1 || image.has_unopened_directory(self.id)
     }
 
     /// This broker's identity in the metadata quorum.
@@ -71,34 +90,16 @@ impl Node {
         !self.read_only && image.sessions().any(|(other, _)| other != self.id)
     }
 
-    /// Whether this broker is assigned a replica of the partition.
+    /// Whether this broker is assigned a replica of the partition, in a log directory that it has opened.
     #[must_use]
     pub fn has_replica(&self, partition: &Partition) -> bool {
-        partition.replicas.contains(&self.id)
+        partition.replicas.contains(&self.id) && self.hosting_core(partition).is_some()
     }
 
-    /// Whether the metadata names this broker as the partition's leader.
+    /// Whether the metadata names this broker as the partition's leader, and the replica's directory is open.
     #[must_use]
     pub fn leads(&self, partition: &Partition) -> bool {
-        partition.leader == Some(self.id)
-    }
-}
-
-impl Node {
-    /// The cluster's id as Kafka writes it: 22 characters of URL-safe base64.
-    #[must_use]
-    pub fn cluster_name(&self) -> String {
-        const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-        let mut bits = u128::from_be_bytes(*self.cluster.as_bytes());
-        // 22 digits hold 132 bits, so the last digit is padded with four zero bits.
-        let mut out = [0; 22];
-        out[21] = DIGITS[((bits & 3) << 4) as usize];
-        bits >>= 2;
-        for digit in out[..21].iter_mut().rev() {
-            *digit = DIGITS[(bits & 63) as usize];
-            bits >>= 6;
-        }
-        out.iter().map(|&b| char::from(b)).collect()
+        partition.leader == Some(self.id) && (partition.directories.is_empty() || self.has_replica(partition))
     }
 }
 

@@ -107,6 +107,8 @@ pub(crate) struct Partition<D: Disk> {
     /// Changes when compaction starts or finishes replacing segment files. A read of a closed segment must be discarded
     /// if the revision changed while it ran.
     pub(crate) revision: u64,
+    /// The files are being copied to another log directory.
+    pub(crate) is_being_copied: bool,
     pub(crate) swap: SwapState,
     /// The time at which a failed compaction is retried.
     pub(crate) compaction_retry_at: Option<Instant>,
@@ -259,6 +261,7 @@ impl<D: Disk> Partition<D> {
             tombstones: TombstoneGuard::new(end),
             maintenance_locked: false,
             revision: 0,
+            is_being_copied: false,
             swap: SwapState::Idle,
             compaction_retry_at: None,
             checkpointed: CheckpointedSegments::NONE,
@@ -514,6 +517,11 @@ impl<D: Disk> Partition<D> {
             self.aborted.close(index.base(), index.aborted.whole());
         }
         self.segment = ActiveSegment::new(next);
+    }
+
+    /// Whether compaction must give way to a quiesce or to a copy of the files.
+    pub(crate) fn pauses_compaction(&self) -> bool {
+        self.quiesce != QuiesceState::None || self.is_being_copied
     }
 
     pub(crate) fn is_quiesced(&self) -> bool {

@@ -200,6 +200,7 @@ impl<D: Disk> Shard<D> {
             &env,
             &clock,
             &health,
+            &space,
             &table,
             &buffer,
             &journal,

@@ -137,6 +137,7 @@ pub use counters::{LogStats, ShardStats};
 pub use fetched::{FetchError, FetchedBatches, Isolation, LogBounds, MemoryRead};
 pub use files::state::SegmentFiles;
 pub use health::state::Health;
+pub(crate) use host::file_copy::{CopyPhase, FileCopyError, FileLengths, FilesVersion};
 pub use host::hand_over::{PartitionHandover, QuiescedPartition};
 pub use host::hosting::WithdrawnReplica;
 pub use host::state::PartitionHost;

@@ -158,6 +158,8 @@ story! {
     markers_removed,
     /// Disks that were restored from an older snapshot.
     rollbacks,
+    /// Replicas that moved to another log directory.
+    directory_moves,
     /// Disks that were filled up.
     disks_filled,
     /// Shard lifetimes in which a segment write was deferred.
@@ -218,7 +220,7 @@ const BY_QUORUM: [&str; 7] =
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
 /// What only clusters do.
-const BY_CLUSTER: [&str; 9] = [
+const BY_CLUSTER: [&str; 10] = [
     "failovers",
     "joined",
     "isolated",
@@ -227,6 +229,7 @@ const BY_CLUSTER: [&str; 9] = [
     "unclean",
     "markers_removed",
     "rollbacks",
+    "directory_moves",
     "disks_filled",
 ];
 
@@ -388,7 +391,8 @@ impl Story {
         let is_expected = |name: &str| BY_CLUSTER.contains(&name) || TOO_BY_CLUSTER.contains(&name);
         // These happen once or twice in a run, and only in a minority of the seeds.
         let is_rare = |name: &str| {
-            ["unclean", "rollbacks", "disks_filled", "deleted", "altered", "damages"].contains(&name)
+            ["unclean", "rollbacks", "directory_moves", "disks_filled", "deleted", "altered", "damages"]
+                .contains(&name)
         };
         let least = |name: &str| if is_rare(name) { runs / 8 } else { runs / 2 };
         let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < least(name));

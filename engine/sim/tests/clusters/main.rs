@@ -6,6 +6,7 @@ mod clients;
 mod cluster;
 mod compaction;
 mod corruption;
+mod directory_failures;
 mod directory_moves;
 mod failure_detection;
 mod follower_reads;

@@ -196,3 +196,11 @@ fn a_coordinator_flushes_the_relaxed_records_of_a_transaction() {
         crate::lanes::committed_transactions_survive_a_power_loss,
     );
 }
+
+#[test]
+fn directory_moves_that_commit_during_a_crash_are_reverted() {
+    holds_only_without(
+        Bug::MoveWithoutIntent,
+        crate::directory_moves::survives_a_commit_that_the_broker_missed,
+    );
+}

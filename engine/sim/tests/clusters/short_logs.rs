@@ -348,5 +348,5 @@ fn an_operator_can_raise_the_metadata_version_but_not_lower_it() {
         })
     };
     let (ok, invalid) = (ErrorCode::None, ErrorCode::InvalidUpdateVersion);
-    assert_eq!([2, 4, 4, 2, 5, -1].map(update), [ok, ok, ok, invalid, invalid, invalid]);
+    assert_eq!([2, 4, 4, 2, 7, -1].map(update), [ok, ok, ok, invalid, invalid, invalid]);
 }

@@ -1,12 +1,21 @@
 //! [`PartitionMover`](state::PartitionMover) moves partitions to other cores while they stay online, and removes the
-//! replicas that were reassigned to other brokers.
+//! replicas that were reassigned. [`DirectoryMover`](directory_move::DirectoryMover) moves replicas between log
+//! directories.
 //!
 //! | file | responsibility |
 //! |---|---|
 //! | `state` | the state of `PartitionMover` |
-//! | `run` | crash-safe moves between cores, one partition at a time |
-//! | `remove_replica` | deleting a replica that was reassigned to another broker |
+//! | `run` | crash-safe moves between the cores of one log directory |
+//! | `remove_replica` | deleting a replica that was reassigned to another broker or log directory |
+//! | `directory_move` | crash-safe moves between log directories |
+//! | `directory_queue` | the stored requests for those moves |
+//! | `directory_copy` | the throttled copy of a replica's files |
+//! | `endpoints` | the steps of those moves on the source and destination cores |
 
+mod directory_copy;
+pub(super) mod directory_move;
+pub(super) mod directory_queue;
+mod endpoints;
 mod remove_replica;
 mod run;
 pub(crate) mod state;

@@ -1,4 +1,4 @@
-//! Removes a local replica after its partition was reassigned to other brokers.
+//! Removes a local replica after it was reassigned to another broker or log directory.
 //!
 //! | step | state after a crash that follows the step |
 //! |---|---|
@@ -19,7 +19,9 @@ use std::time::Duration;
 
 use super::state::PartitionMover;
 use crate::base::{Bug, PartitionKey, planted};
+use crate::config::TopicSettings;
 use crate::io::Runtime;
+use crate::metadata::Partition;
 use crate::node::catalog::{TopicEntry, hosted};
 use crate::shard::WithdrawnReplica;
 
@@ -27,22 +29,38 @@ use crate::shard::WithdrawnReplica;
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> PartitionMover<R> {
-    /// Starts removing a replica that the committed metadata no longer assigns to this broker.
+    /// Starts removing a replica that the committed metadata no longer assigns to this log directory.
     pub(in crate::node) fn start_replica_removal(self: &Rc<Self>, key: PartitionKey) {
         self.replicas.stop_leading(key);
         if planted(Bug::KeepMoved) {
             return;
         }
         let withdrawn = self.shard.host().withdraw(key);
-        self.removals.borrow_mut().insert(key, withdrawn);
+        self.removals.borrow_mut().entry(key).or_insert(withdrawn);
         if !self.is_removing.replace(true) {
             self.context.runtime.spawn(self.clone().remove_replicas());
         }
     }
 
     /// Whether an earlier replica of the partition is still being removed.
-    fn is_being_removed(&self, key: PartitionKey) -> bool {
+    pub(super) fn is_being_removed(&self, key: PartitionKey) -> bool {
         self.removals.borrow().contains_key(&key)
+    }
+
+    /// Whether the metadata assigns a replica of the partition to this core's log directory.
+    pub(super) fn is_in_this_directory(&self, state: &Partition) -> bool {
+        let node = &self.context.node;
+        node.has_replica(state) && node.directory_of(state) == node.log_dirs.of_core(self.context.id).id
+    }
+
+    /// Whether this core must delete any files of the partition that it finds in its log directory.
+    pub(super) fn is_stray(&self, key: PartitionKey) -> bool {
+        let (log_dirs, id) = (&self.context.node.log_dirs, self.context.id);
+        !self.reserved.borrow().contains(&key)
+            && self.context.catalog().image().partition(key).is_some_and(|state| {
+                !self.is_in_this_directory(state)
+                    && log_dirs.core_in(log_dirs.of_core(id).id, state.core) == Some(id)
+            })
     }
 
     async fn remove_replicas(self: Rc<Self>) {
@@ -57,7 +75,7 @@ impl<R: Runtime> PartitionMover<R> {
                 if let Err(error) = removed
                     && !std::mem::replace(&mut has_warned, true)
                 {
-                    tracing::warn!(%error, "failed to remove replicas that were reassigned to other brokers; retrying");
+                    tracing::warn!(%error, "failed to remove reassigned replicas; retrying");
                 }
                 self.context.runtime.sleep(RETRY_BACKOFF).await;
                 continue;
@@ -67,7 +85,7 @@ impl<R: Runtime> PartitionMover<R> {
                 let catalog = self.context.catalog();
                 let entry = catalog.topic_by_id(key.topic);
                 let topic = entry.map(|entry| entry.topic.name.as_str());
-                tracing::info!(topic, partition = %key, "removed a replica that was reassigned to another broker");
+                tracing::info!(topic, partition = %key, "removed a replica that was reassigned to another broker or log directory");
                 if let Some(entry) =
                     entry.filter(|entry| self.context.own_partitions(entry).any(|own| own == key))
                 {
@@ -83,22 +101,14 @@ impl<R: Runtime> PartitionMover<R> {
     pub(in crate::node) async fn remove_stray_replicas(self: Rc<Self>) {
         let catalog = self.context.catalog();
         for entry in catalog.topics() {
-            let is_elsewhere = |key: PartitionKey| {
-                let catalog = self.context.catalog();
-                let state = catalog.image().partition(key);
-                state.is_some_and(|state| {
-                    !self.context.node.has_replica(state)
-                        && self.context.node.core_of(state) == self.context.id
-                })
-            };
-            if !entry.topic.keyed().any(|(key, _)| is_elsewhere(key)) {
+            if !entry.topic.keyed().any(|(key, _)| self.is_stray(key)) {
                 continue;
             }
             match self.shard.host().partitions_with_files(entry.topic.id).await {
                 // Check again, because a partition may have been assigned here during the listing.
                 Ok(on_disk) => on_disk
                     .into_iter()
-                    .filter(|key| is_elsewhere(*key))
+                    .filter(|key| self.is_stray(*key))
                     .for_each(|key| self.start_replica_removal(key)),
                 Err(error) => {
                     tracing::warn!(
@@ -111,10 +121,12 @@ impl<R: Runtime> PartitionMover<R> {
         }
     }
 
-    /// Creates a local replica. If an earlier replica of the partition is still being removed, the removal task creates
-    /// the new one when it has finished.
+    /// Creates a local replica. If an earlier replica of the partition is still being moved or removed, the removal task
+    /// creates the new one when it has finished.
     pub(in crate::node) fn host_partition(&self, entry: &TopicEntry, key: PartitionKey) {
-        if !self.is_being_removed(key) {
+        if self.reserved.borrow().contains(&key) {
+            self.shard.update(key, TopicSettings::clone(&entry.settings));
+        } else if !self.is_being_removed(key) {
             self.shard.create(hosted(&self.context.node, entry, key));
         }
     }

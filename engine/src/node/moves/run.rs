@@ -1,4 +1,4 @@
-//! Moves a partition to another core of the same broker.
+//! Moves a partition to another core of the same log directory.
 //!
 //! | step | owner after a crash that follows the step |
 //! |---|---|
@@ -151,7 +151,7 @@ impl<R: Runtime> PartitionMover<R> {
         }
     }
 
-    async fn adopt_partition(
+    pub(super) async fn adopt_partition(
         &self,
         key: PartitionKey,
         state: PartitionHandover,

@@ -23,9 +23,11 @@ pub struct PartitionMover<R: Runtime> {
     pub(super) is_running: Cell<bool>,
     /// Cores that received partitions and may not have recorded them in both checkpoints yet.
     pub(super) unconfirmed_targets: RefCell<BTreeSet<CoreId>>,
-    /// Replicas that were reassigned to other brokers and whose files still exist.
+    /// Replicas that were reassigned and whose files still exist.
     pub(super) removals: RefCell<BTreeMap<PartitionKey, WithdrawnReplica>>,
     pub(super) is_removing: Cell<bool>,
+    /// Partitions that are moving from or to this core's log directory.
+    pub(super) reserved: RefCell<BTreeSet<PartitionKey>>,
 }
 
 impl<R: Runtime> PartitionMover<R> {
@@ -45,6 +47,7 @@ impl<R: Runtime> PartitionMover<R> {
             unconfirmed_targets: RefCell::default(),
             removals: RefCell::default(),
             is_removing: Cell::default(),
+            reserved: RefCell::default(),
         })
     }
 

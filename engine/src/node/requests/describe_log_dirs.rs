@@ -1,21 +1,33 @@
-//! DescribeLogDirs (35): reports the broker's single data directory, its partition sizes and its volume's capacity.
+//! DescribeLogDirs (35): reports each log directory with its partition sizes and its volume's capacity.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use wire::ErrorCode;
 use wire::describe_log_dirs::{DirPartition, DirTopic, LogDir, Request, Response};
 
 use super::call::{ApiCall, RequestError};
 use crate::base::{CoreId, PartitionKey};
-use crate::controller::is_cordoned;
+use crate::controller::is_directory_cordoned;
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
+use crate::node::moves::directory_queue::FutureReplica;
 
-/// The (topic, partition) position of a result in the response.
-type ResultPosition = (usize, usize);
+/// A hung disk must not delay the description of the others for longer than this.
+const CAPACITY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A replica's description, and the index of the directory under which it is listed.
+struct ListedReplica {
+    directory: usize,
+    key: PartitionKey,
+    description: DirPartition,
+}
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
@@ -24,87 +36,125 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         call.respond(&Response { error_code: code, ..Response::default() });
         return Ok(());
     }
-    let catalog = call.core.catalog();
-    let mut topics: Vec<DirTopic<'_>> = Vec::new();
-    let mut per_core: BTreeMap<CoreId, Vec<(PartitionKey, ResultPosition)>> = BTreeMap::new();
-    match &request.topics {
-        None => {
-            for topic in catalog.image().topics() {
-                let all = 0..topic.partitions.len() as i32;
-                add_topic(call.core, &catalog, &topic.name, all, &mut topics, &mut per_core);
-            }
-        }
-        Some(requested) => {
-            // Skip duplicates, because clients sum the sizes.
-            let mut seen = BTreeSet::new();
-            for topic in requested {
-                let unique = topic.partitions.iter().copied().filter(|&p| seen.insert((topic.topic, p)));
-                add_topic(call.core, &catalog, topic.topic, unique, &mut topics, &mut per_core);
-            }
+    // Read before the catalog, so that a move that completes in between does not look abandoned.
+    let futures = Arc::new(future_replicas(call.core).await);
+    let (core, catalog) = (call.core.clone(), call.core.catalog());
+    let mut per_core: BTreeMap<CoreId, Vec<PartitionKey>> = BTreeMap::new();
+    for key in requested_partitions(&catalog, &request) {
+        if let Some(state) = catalog.image().partition(key).filter(|state| core.node.has_replica(state)) {
+            per_core.entry(core.node.core_of(state)).or_default().push(key);
         }
     }
-    let mut offline = false;
-    for core in (0..call.core.node.cores).map(CoreId) {
-        let positions = per_core.remove(&core).unwrap_or_default();
-        let (sizes, failed) =
-            call.core.call(core, move |core| async move { measure(&core, &positions) }).await;
-        for ((topic, partition), bytes, lag) in sizes {
-            let entry = &mut topics[topic].partitions[partition];
-            (entry.partition_size, entry.offset_lag) = (bytes as i64, lag);
-        }
-        offline |= failed;
-    }
-    let directory = &call.core.node.data_dir;
-    // The protocol uses -1 for an unknown capacity.
-    let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-    let space = call.core.shard.space().disk_space().await;
-    let (total_bytes, usable_bytes) = space.map_or((-1, -1), |space| (bytes(space.total), bytes(space.free)));
-    let log_dir = Cow::Borrowed(directory.as_str());
-    let is_cordoned = is_cordoned(catalog.image(), call.core.node.id);
-    let result = if offline {
-        LogDir { error_code: ErrorCode::KafkaStorageError, log_dir, is_cordoned, ..LogDir::default() }
-    } else {
-        topics.retain(|t| !t.partitions.is_empty());
-        LogDir { log_dir, topics, total_bytes, usable_bytes, is_cordoned, ..LogDir::default() }
+    let per_core = per_core.into_iter().map(|(id, keys)| (id, (keys, futures.clone())));
+    let measured = core
+        .context
+        .call_each(&core, per_core, |core, (keys, futures)| async move { measure(&core, keys, &futures) })
+        .await;
+    let mut replicas: Vec<ListedReplica> = measured.into_iter().flatten().collect();
+    replicas.sort_by_key(|replica| replica.key);
+    let dirs = &core.node.log_dirs;
+    let is_listed = |&index: &usize| {
+        !dirs[index].is_metadata_only || replicas.iter().any(|replica| replica.directory == index)
     };
-    call.respond(&Response { results: vec![result], ..Response::default() });
+    let results =
+        join_all((0..dirs.len()).filter(is_listed).map(|index| describe(&core, &catalog, index, &replicas)))
+            .await;
+    call.respond(&Response { results, ..Response::default() });
     Ok(())
 }
 
-/// Adds a result for each of the given partitions that exists and has a replica on this broker.
-fn add_topic<R: Runtime>(
-    core: &Core<R>,
-    catalog: &Catalog,
-    name: &str,
-    indexes: impl Iterator<Item = i32>,
-    topics: &mut Vec<DirTopic<'_>>,
-    per_core: &mut BTreeMap<CoreId, Vec<(PartitionKey, ResultPosition)>>,
-) {
-    let Some(entry) = catalog.topic(name) else { return };
-    let mut partitions = Vec::new();
-    for index in indexes {
-        let state = usize::try_from(index).ok().and_then(|i| entry.topic.partitions.get(i));
-        let Some(state) = state.filter(|state| core.node.has_replica(state)) else { continue };
-        let key = PartitionKey { topic: entry.topic.id, index };
-        per_core.entry(core.node.core_of(state)).or_default().push((key, (topics.len(), partitions.len())));
-        partitions.push(DirPartition { partition_index: index, ..DirPartition::default() });
-    }
-    topics.push(DirTopic { name: Cow::Owned(name.to_owned()), partitions });
+async fn future_replicas<R: Runtime>(core: &Rc<Core<R>>) -> BTreeMap<PartitionKey, FutureReplica> {
+    core.call(CoreId(0), |core| async move { core.directory_mover().future_replicas() }).await
 }
 
-/// Returns the size and offset lag of partitions on this core, and whether the core's journal has failed. A partition
-/// that was deleted in the meantime has size 0.
+/// The requested partitions without duplicates, because clients sum the sizes.
+fn requested_partitions(catalog: &Catalog, request: &Request<'_>) -> BTreeSet<PartitionKey> {
+    let Some(requested) = &request.topics else {
+        return catalog.topics().flat_map(|entry| entry.topic.keyed()).map(|(key, _)| key).collect();
+    };
+    let known =
+        requested.iter().filter_map(|topic| Some((catalog.topic(topic.topic)?.topic.id, &topic.partitions)));
+    known
+        .flat_map(|(topic, indexes)| indexes.iter().map(move |&index| PartitionKey { topic, index }))
+        .collect()
+}
+
+/// Describes replicas of this core. One that was deleted in the meantime has size 0.
 fn measure<R: Runtime>(
     core: &Core<R>,
-    positions: &[(PartitionKey, ResultPosition)],
-) -> (Vec<(ResultPosition, u64, i64)>, bool) {
-    let measure_partition = |&(key, position): &(PartitionKey, ResultPosition)| {
-        let lag = core
-            .shard
-            .replica_log()
-            .replica_offsets(key)
-            .map_or(0, |ends| core.follower.lag(key, ends.log_end));
-        (position, core.shard.table().log_bytes(key).unwrap_or(0), lag)
+    keys: Vec<PartitionKey>,
+    futures: &BTreeMap<PartitionKey, FutureReplica>,
+) -> Vec<ListedReplica> {
+    let directory = core.node.log_dirs.index_of(core.id);
+    let mut listed = Vec::new();
+    for key in keys {
+        let ends = core.shard.replica_log().replica_offsets(key);
+        let description = DirPartition {
+            partition_index: key.index,
+            partition_size: core.shard.table().log_bytes(key).unwrap_or(0) as i64,
+            offset_lag: ends.map_or(0, |ends| core.follower.lag(key, ends.log_end)),
+            is_future_key: false,
+        };
+        listed.push(ListedReplica { directory, key, description });
+        if let Some(future) = futures.get(&key)
+            && let Some(target) = core.node.log_dirs.iter().position(|dir| dir.id == future.directory)
+            && target != directory
+        {
+            let description = DirPartition {
+                partition_index: key.index,
+                partition_size: future.bytes as i64,
+                offset_lag: ends.map_or(0, |ends| (ends.log_end.0 - future.end.max(ends.log_start).0).max(0)),
+                is_future_key: true,
+            };
+            listed.push(ListedReplica { directory: target, key, description });
+        }
+    }
+    listed
+}
+
+async fn describe<R: Runtime>(
+    core: &Rc<Core<R>>,
+    catalog: &Catalog,
+    index: usize,
+    replicas: &[ListedReplica],
+) -> LogDir<'static> {
+    let path = &core.node.log_dirs[index].path;
+    let (log_dir, is_cordoned) =
+        (Cow::Owned(path.clone()), is_directory_cordoned(catalog.image(), core.node.id, path));
+    let Some((total_bytes, usable_bytes)) = capacity(core, index).await else {
+        return LogDir {
+            error_code: ErrorCode::KafkaStorageError,
+            log_dir,
+            is_cordoned,
+            ..LogDir::default()
+        };
     };
-    (positions.iter().map(measure_partition).collect(), core.shard.is_offline())
+    let mut by_topic: BTreeMap<&str, Vec<DirPartition>> = BTreeMap::new();
+    for replica in replicas.iter().filter(|replica| replica.directory == index) {
+        if let Some(entry) = catalog.topic_by_id(replica.key.topic) {
+            by_topic.entry(&entry.topic.name).or_default().push(replica.description.clone());
+        }
+    }
+    let topics = by_topic
+        .into_iter()
+        .map(|(name, partitions)| DirTopic { name: Cow::Owned(name.to_owned()), partitions });
+    LogDir { log_dir, topics: topics.collect(), total_bytes, usable_bytes, is_cordoned, ..LogDir::default() }
+}
+
+/// The total and usable bytes of a directory's volume, each -1 if unknown. `None` if the directory is offline.
+async fn capacity<R: Runtime>(core: &Rc<Core<R>>, index: usize) -> Option<(i64, i64)> {
+    let dirs = &core.node.log_dirs;
+    for id in dirs.cores(index) {
+        if core.context.call_shard(id, |shard| async move { shard.is_offline() }).await {
+            return None;
+        }
+    }
+    let query = core.call(dirs.cores(index).next()?, |core| async move {
+        let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+        match core.runtime.limited(CAPACITY_TIMEOUT, core.shard.space().disk_space()).await {
+            Some(Ok(space)) => (bytes(space.total), bytes(space.free)),
+            _ => (-1, -1),
+        }
+    });
+    Some(query.await)
 }

@@ -145,7 +145,7 @@ impl<R: Runtime> RequestHandler<R> {
                 ApiKey::DeleteAcls => delete_acls::serve(call).await,
                 ApiKey::DescribeConfigs => describe_configs::serve(call).await,
                 ApiKey::AlterConfigs => alter_configs::serve(call).await,
-                ApiKey::AlterReplicaLogDirs => alter_replica_log_dirs::serve(call),
+                ApiKey::AlterReplicaLogDirs => alter_replica_log_dirs::serve(call).await,
                 ApiKey::DescribeLogDirs => describe_log_dirs::serve(call).await,
                 ApiKey::CreatePartitions => create_partitions::serve(call).await,
                 ApiKey::CreateDelegationToken => create_delegation_token::serve(call).await,

@@ -9,18 +9,21 @@ use super::recovery_log::log_recovery;
 use super::setup::Setup;
 use crate::base::{CoreId, Now, TopicId};
 use crate::config::BrokerSettings;
-use crate::controller::{BrokerRegistration, BrokerStart, ControllerContext, read_only_image, start_records};
+use crate::controller::{
+    BrokerRegistration, BrokerStart, ControllerContext, DirectoryReport, directory_records, read_only_image,
+    start_records, upgrade_record,
+};
 use crate::io::Disk;
 use crate::metadata::{
-    AppendError, Broker, ConfigResource, Image, MetadataRecord, OpenError, ProgressFile, QuorumMembership,
-    ReplicaKey, StartHistory, belongs, has_journals,
+    AppendError, Broker, ConfigResource, Image, METADATA_DIRECTORY, MetadataRecord, MoveIntent, OpenError,
+    ProgressFile, QuorumMembership, ReplicaKey, StartHistory, belongs, has_journals,
 };
 use crate::node::bootstrap::membership::Membership;
 use crate::node::catalog::Catalog;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::process::Node;
 use crate::quorum::{QuorumMember, Voter};
-use crate::shard::{LossPolicy, RecoveryError, prepare_recovery};
+use crate::shard::{CoreJournal, LossPolicy, RecoveryError, prepare_recovery};
 
 /// The most startup records in one append to the metadata log. Each takes about 60 bytes.
 const RECORDS_PER_APPEND: usize = 8192;
@@ -49,6 +52,14 @@ pub enum BootError {
     /// Journal recovery failed.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
+    /// Journal recovery failed in a log directory other than the metadata directory.
+    #[error("failed to recover the log directory {path}: {error}")]
+    LogDir {
+        /// The directory.
+        path: String,
+        /// The cause.
+        error: RecoveryError,
+    },
 }
 
 /// Opens the metadata, records this start and transfers every partition to the core that owns it. Each core then
@@ -60,9 +71,10 @@ pub(super) async fn boot<D: Disk>(
     setup: &Setup,
     membership: &Membership,
     registration: Option<BrokerRegistration>,
-    disk: &D,
+    disks: &[D],
     now: Now,
 ) -> Result<Booted<D>, BootError> {
+    let disk = &disks[0];
     let own = ReplicaKey { node: setup.settings.node_id, directory: setup.directory };
     let read_only = if setup.read_only { Some(belongs(disk).await?) } else { None };
     let mut member = match read_only {
@@ -107,22 +119,80 @@ pub(super) async fn boot<D: Disk>(
         read_only: setup.read_only,
         clients: setup.clients.clone(),
         directory_status: setup.directory_status.clone(),
+        log_dirs: setup.log_dirs(),
+        abandoned_moves: abandoned_moves(setup, disk, &image).await?,
     });
     for record in &moves {
         image.apply(record).map_err(AppendError::Unfit)?;
     }
-    let hosted: Vec<_> = Catalog::new(image.clone(), &node).hosted(&node).collect();
-    // Every change to a partition raises its epoch, so a partition at epoch 0 has never changed cores.
-    let never_moved = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
-    let (journals, report) =
-        prepare_recovery(disk, &hosted, setup.cores, never_moved, loss_policy(&node, &image), now).await?;
-    report.iter().for_each(|report| log_recovery(None, report, &image));
+    let journals = prepare_directories(&node, &image, disks, now).await?;
     if let (QuorumMember::Voter(voter), false) = (&mut member, moves.is_empty()) {
         append_all(voter, &moves).await?;
         image = member.durable_image().clone();
     }
+    if let (QuorumMember::Voter(voter), true) = (&mut member, membership.is_standalone() && !setup.read_only)
+    {
+        register_directories(&node, voter).await?;
+        image = member.durable_image().clone();
+    }
     let seed = |(id, journal)| CoreSeed { id: CoreId(id), node: node.clone(), image: image.clone(), journal };
     Ok(Booted { seeds: (0..).zip(journals).map(seed).collect(), registration, member, deleted })
+}
+
+async fn abandoned_moves<D: Disk>(
+    setup: &Setup,
+    disk: &D,
+    image: &Image,
+) -> Result<Vec<MoveIntent>, OpenError> {
+    if setup.extra_dirs.is_empty() && image.directories(setup.settings.node_id).is_empty() {
+        return Ok(Vec::new());
+    }
+    Ok(MoveIntent::recover(disk).await?)
+}
+
+/// Prepares each open log directory for recovery. Returns the journals in core order.
+async fn prepare_directories<D: Disk>(
+    node: &Node,
+    image: &Image,
+    disks: &[D],
+    now: Now,
+) -> Result<Vec<CoreJournal>, BootError> {
+    let (catalog, policy) = (Catalog::new(image.clone(), node), loss_policy(node, image));
+    // Every change to a partition raises its epoch, so a partition at epoch 0 has never changed cores.
+    let never_moved = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
+    let mut all = Vec::new();
+    for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
+        let hosted: Vec<_> = catalog.hosted(node, dir.id).collect();
+        let (journals, report) =
+            match prepare_recovery(disk, &hosted, dir.cores, never_moved, policy, now).await {
+                Err(error) if dir.id != METADATA_DIRECTORY => {
+                    return Err(BootError::LogDir { path: dir.path.clone(), error });
+                }
+                prepared => prepared?,
+            };
+        report.iter().for_each(|report| log_recovery(None, report, image));
+        all.extend(journals);
+    }
+    assert_eq!(all.len(), usize::from(node.cores), "each open log directory needs a disk");
+    Ok(all)
+}
+
+/// Records a standalone broker's log directories. A cluster member does that when it registers.
+async fn register_directories<D: Disk>(node: &Node, voter: &mut Voter<D>) -> Result<(), BootError> {
+    let report = DirectoryReport {
+        node: node.id,
+        directories: &node.log_dirs.registration(),
+        abandoned_moves: &node.abandoned_moves,
+        is_registered: true,
+        is_available: &|_| false,
+        is_degraded: &|_| false,
+    };
+    loop {
+        let records = directory_records(voter.image(), report);
+        let Some(level) = records.iter().map(MetadataRecord::level).max() else { return Ok(()) };
+        let records: Vec<_> = upgrade_record(voter.image(), level).into_iter().chain(records).collect();
+        append_all(voter, &records).await?;
+    }
 }
 
 /// Opens the metadata of a cluster member that serves its replicas without the other brokers.

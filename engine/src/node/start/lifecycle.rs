@@ -48,11 +48,12 @@ pub async fn open_core<R: Runtime>(
     let CoreSeed { id: core, node, image, journal } = seed;
     let runtime = args.runtime.clone();
     let catalog = Catalog::new(image, &node);
-    let hosted = catalog.hosted(&node);
+    let dir = node.log_dirs.of_core(core).clone();
+    let hosted = catalog.hosted(&node, dir.id);
     let was_corrupt = journal.had_corrupt_frames();
     let (shard, report) = recover(&args.disk, hosted, journal, runtime.now()).await?;
     log_recovery(Some(core), &report, catalog.image());
-    let settings = setup.shard_settings(runtime.is_clock_synchronised());
+    let settings = setup.shard_settings(&dir, runtime.is_clock_synchronised());
     let shard =
         shard.open(settings, runtime.now()).await.map_err(|error| CoreError::Journal { core, error })?;
     // The free space must be known before the first request is served.
@@ -62,7 +63,7 @@ pub async fn open_core<R: Runtime>(
         apply(settings);
         shared_shard.retention().set_producer_expiration(settings.producer_id_expiration_ms);
         shared_shard.retention().set_retention_check_interval(settings.retention_check_interval_ms);
-        shared_shard.space().set_space_limits(space_limits(settings, shared_setup.cores));
+        shared_shard.space().set_space_limits(space_limits(settings, dir.cores));
         shared_shard.cleaner().set_cleaner(shared_setup.cleaner(settings));
         shared_shard.scrubber().set_scrub_limits(scrub_limits(settings, shared_setup.cores));
     });
@@ -73,8 +74,13 @@ pub async fn open_core<R: Runtime>(
 
 impl<R: Runtime> Core<R> {
     /// Removes the files of deleted topics that the previous run left on disk.
-    pub(super) async fn remove_deleted_topics(&self, deleted: &[TopicId]) {
-        if let Err(error) = self.shard.recycler().remove_deleted_topics(deleted).await {
+    pub(super) async fn remove_deleted_topics(self: &Rc<Self>, deleted: &[TopicId]) {
+        let dirs = &self.node.log_dirs;
+        let inputs = (0..dirs.len()).filter_map(|index| Some((dirs.cores(index).next()?, deleted.to_vec())));
+        let remove = |core: Rc<Self>, deleted: Vec<TopicId>| async move {
+            core.shard.recycler().remove_deleted_topics(&deleted).await
+        };
+        for error in self.context.call_each(self, inputs, remove).await.into_iter().filter_map(Result::err) {
             tracing::warn!(%error, "failed to remove the files of deleted topics; retrying at the next start");
         }
     }

@@ -6,11 +6,12 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use crate::config::{BrokerSettings, CleanerSettings, Listener};
-use crate::metadata::Endpoint;
+use crate::metadata::{Endpoint, METADATA_DIRECTORY};
 use crate::node::clients::ClientSecurity;
 use crate::node::connection::leases::ReadMemoryPressure;
 use crate::node::directory_status::DirectoryStatus;
 use crate::node::last_write::LastWrite;
+use crate::node::log_dirs::{LogDir, LogDirs};
 use crate::node::process::CoreDirect;
 use crate::shard::{ScrubLimits, ShardSettings, SpaceLimits, SpaceTurns};
 
@@ -31,7 +32,7 @@ pub struct Setup {
     pub advertised: Vec<Listener>,
     /// The listener that advertises each core as a node, if configured.
     pub direct: Option<CoreDirect>,
-    /// The number of cores, at least 1.
+    /// The number of cores of all log directories, at least 1.
     pub cores: u16,
     /// Whether the broker rejects all writes (`server.read_only`).
     pub read_only: bool,
@@ -51,6 +52,10 @@ pub struct Setup {
     pub tight_cores: ReadMemoryPressure,
     /// The order in which cores backfill on a nearly full disk.
     pub space_turns: SpaceTurns,
+    /// The log directories besides the data directory, which holds the metadata and gets the remaining cores.
+    pub extra_dirs: Vec<LogDir>,
+    /// Whether the data directory is a `metadata.log.dir` outside `log.dirs`, which gets no new replicas.
+    pub is_metadata_only: bool,
 }
 
 /// The memory and journal limits of one core.
@@ -82,9 +87,28 @@ impl Setup {
         listeners.map(|l| Endpoint { name: l.name.clone(), host: l.host.clone(), port: l.port }).collect()
     }
 
-    /// The settings for opening a core's shard.
+    /// All log directories.
+    ///
+    /// # Panics
+    /// Panics if no core is left for the metadata directory.
     #[must_use]
-    pub fn shard_settings(&self, clock_synchronised: bool) -> ShardSettings {
+    pub fn log_dirs(&self) -> LogDirs {
+        let taken: u16 = self.extra_dirs.iter().map(|dir| dir.cores).sum();
+        assert!(taken < self.cores, "the metadata directory needs a core");
+        let first = LogDir {
+            id: METADATA_DIRECTORY,
+            path: self.data_dir.clone(),
+            cores: self.cores - taken,
+            is_metadata_only: self.is_metadata_only,
+            status: self.directory_status.clone(),
+            space_turns: self.space_turns.clone(),
+        };
+        LogDirs(std::iter::once(first).chain(self.extra_dirs.iter().cloned()).collect())
+    }
+
+    /// The settings for opening a shard in `dir`.
+    #[must_use]
+    pub fn shard_settings(&self, dir: &LogDir, clock_synchronised: bool) -> ShardSettings {
         let scrub = scrub_limits(&self.settings, self.cores);
         ShardSettings {
             journal_bytes: self.sizes.journal_bytes,
@@ -101,8 +125,8 @@ impl Setup {
             read_only: self.read_only,
             caches_reads: self.caches_reads,
             scrub_interval_ms: scrub.interval_ms,
-            space: space_limits(&self.settings, self.cores),
-            space_turns: self.space_turns.clone(),
+            space: space_limits(&self.settings, dir.cores),
+            space_turns: dir.space_turns.clone(),
             clock_synchronised,
             ..ShardSettings::default()
         }
@@ -116,7 +140,7 @@ impl Setup {
     }
 }
 
-/// The free-space limits for the data directory.
+/// The free-space limits for a log directory with this many cores.
 #[must_use]
 pub fn space_limits(settings: &BrokerSettings, cores: u16) -> SpaceLimits {
     SpaceLimits { floor: settings.disk_floor_bytes, ballast: settings.disk_ballast_bytes, shards: cores }

@@ -127,6 +127,7 @@ impl<D: Disk> Backlog<D> {
             self.buffer.is_disk_saturated() && write.bytes >= write.batches.len() * AVERAGE_BATCH_BYTES_MIN;
         write.sources.len() == write.batches.len()
             && !partition.settings.cleanup.compacts()
+            && !partition.is_being_copied
             && (is_worthwhile || buggify(Site::DeferCopy))
             // Very large batches are read outside the buffer pool, which only `Disk::read_beside` limits.
             && write.sources.iter().all(|(_, bytes)| *bytes as usize <= IO_BYTES_MAX)

@@ -12,7 +12,7 @@ use crate::io::Disk;
 use crate::log::Segments;
 use crate::log::cleaner::{CleanLimits, Cleanable, CompactionInputs, Throttle, cleanable, is_due};
 use crate::log::scan::{CorruptBatch, HeaderScanner, Step};
-use crate::partition::hosted::{Partition, QuiesceState};
+use crate::partition::hosted::Partition;
 use crate::record::HEADER_BYTES;
 use crate::shard::backlog::read::Unreadable;
 use crate::shard::fetched::FetchError;
@@ -252,7 +252,7 @@ impl<D: Disk> Partition<D> {
     fn cleanable(&self, now: WallMs) -> Option<(PartitionKey, Cleanable, CleanLimits)> {
         // A task that is quiescing the partition polls once per tick. It would starve if an interrupted round could
         // restart immediately.
-        if self.quarantined || self.offline || self.flush_failed || self.quiesce != QuiesceState::None {
+        if self.quarantined || self.offline || self.flush_failed || self.pauses_compaction() {
             return None;
         }
         let limits = CleanLimits::from(&*self.settings);

@@ -14,7 +14,6 @@ use crate::log::cleaner::{
 use crate::log::names::SegmentFile;
 use crate::log::scan::CorruptBatch;
 use crate::partition::assignment::Role;
-use crate::partition::hosted::QuiesceState;
 use crate::shard::fetched::FetchError;
 use crate::shard::space::admission::SpaceLevel;
 
@@ -316,10 +315,10 @@ impl<D: Disk> Cleaner<D> {
             {
                 let mut table = self.table.borrow_mut();
                 let partition = table.partition(target.slot);
-                let is_quiescing = partition.as_ref().is_some_and(|p| p.quiesce != QuiesceState::None);
+                let is_paused = partition.as_ref().is_some_and(|p| p.pauses_compaction());
                 let is_eligible = partition.is_some_and(|p| {
                     p.settings.cleanup.compacts() && !p.quarantined && p.corrupt_ranges.is_empty()
-                }) && !is_quiescing;
+                }) && !is_paused;
                 let is_low_on_space = self.space.space_level() != SpaceLevel::Plenty;
                 let settings = self.settings.get();
                 if self.health.is_stopping()

@@ -6,9 +6,10 @@
 //! lose the partition.
 
 use super::state::PartitionHost;
-use crate::base::{Bug, PartitionKey, planted};
+use crate::base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
 use crate::io::{Disk, FileName};
-use crate::partition::assignment::HostedPartition;
+use crate::partition::assignment::{HostedPartition, Role};
+use crate::partition::high_watermark::PersistedHighWatermark;
 use crate::partition::hosted::{Partition, QuiesceState};
 use crate::partition::stored::PartitionState;
 use crate::shard::backlog::read::Unreadable;
@@ -25,6 +26,16 @@ pub struct PartitionHandover {
     state: PartitionState,
     /// Bytes and records appended since the broker started.
     appended_totals: (u64, u64),
+    leader_epoch: LeaderEpoch,
+    /// The current and the recovered high watermark, unless this is the only replica.
+    high_watermarks: Option<(Offset, PersistedHighWatermark)>,
+}
+
+impl PartitionHandover {
+    /// The latest leader epoch that the old core knew.
+    pub(crate) fn leader_epoch(&self) -> LeaderEpoch {
+        self.leader_epoch
+    }
 }
 
 impl<D: Disk> PartitionHost<D> {
@@ -47,7 +58,13 @@ impl<D: Disk> PartitionHost<D> {
             table.partition(slot).filter(|partition| no_timeouts && !partition.quarantined).map(|partition| {
                 let mut state = partition.to_state();
                 state.generation += u32::from(!planted(Bug::MoveWithoutGeneration));
-                PartitionHandover { state, appended_totals: partition.appended_totals }
+                PartitionHandover {
+                    state,
+                    appended_totals: partition.appended_totals,
+                    leader_epoch: partition.leader_epoch,
+                    high_watermarks: (partition.role != Role::SoleReplica)
+                        .then(|| (partition.offsets.high_watermark(), partition.recovered_hw)),
+                }
             })
         };
         if handover.is_none() {
@@ -77,7 +94,7 @@ impl<D: Disk> PartitionHost<D> {
         hosted: HostedPartition,
         handover: PartitionHandover,
     ) -> Result<QuiescedPartition, QuiesceError> {
-        let PartitionHandover { state, appended_totals } = handover;
+        let PartitionHandover { state, appended_totals, high_watermarks, .. } = handover;
         let slot = {
             let mut table = self.table.borrow_mut();
             if self.env.settings().read_only || table.slot(state.key).is_some() {
@@ -85,7 +102,7 @@ impl<D: Disk> PartitionHost<D> {
             }
             table.clear_moved(state.key);
             self.env.retain_topic_name(&hosted);
-            let partition = Partition {
+            let mut partition = Partition {
                 appended_totals,
                 quiesce: QuiesceState::Quiesced { since: self.clock.now().mono, move_cancelled: false },
                 writing: true,
@@ -94,6 +111,12 @@ impl<D: Disk> PartitionHost<D> {
                 revision: u64::from(state.generation) << u32::BITS,
                 ..Partition::from_state(hosted, state.clone(), table.shared_settings())
             };
+            if let Some((current, recovered)) = high_watermarks {
+                // The metadata assigns the real role once the move is committed.
+                (partition.role, partition.recovered_hw) = (Role::Follower, recovered);
+                partition.reset_high_watermark();
+                partition.advance_high_watermark(current);
+            }
             table.insert(partition)
         };
         let journaled = match self.journal.push_state(slot, &state, |_| true, |_| ()).await {

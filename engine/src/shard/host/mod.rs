@@ -3,9 +3,11 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `state` | The `PartitionHost` type and its dependencies |
+//! | `file_copy` | Copies a partition's files to another log directory |
 //! | `hand_over` | The shard operations that move a partition between two running cores |
 //! | `hosting` | Creates, reconfigures and deletes the partitions of a shard |
 
+pub(super) mod file_copy;
 pub(super) mod hand_over;
 pub(super) mod hosting;
 pub(super) mod state;

@@ -15,6 +15,7 @@ use crate::shard::journal::state::Journal;
 use crate::shard::quiesce::state::Quiescer;
 use crate::shard::recycler::state::FileRecycler;
 use crate::shard::segment_reader::state::SegmentReader;
+use crate::shard::space::state::SpaceMonitor;
 use crate::shard::table::state::PartitionTable;
 
 /// Adds partitions to the shard, removes them, and moves them between cores.
@@ -22,6 +23,7 @@ pub struct PartitionHost<D: Disk> {
     pub(super) env: Rc<ShardEnv<D>>,
     pub(super) clock: Rc<ShardClock<D>>,
     pub(super) health: Rc<Health<D>>,
+    pub(super) space: Rc<SpaceMonitor<D>>,
     pub(super) table: Rc<PartitionTable<D>>,
     pub(super) buffer: Rc<WriteBuffer<D>>,
     pub(super) journal: Rc<Journal<D>>,
@@ -40,6 +42,7 @@ impl<D: Disk> PartitionHost<D> {
         env: &Rc<ShardEnv<D>>,
         clock: &Rc<ShardClock<D>>,
         health: &Rc<Health<D>>,
+        space: &Rc<SpaceMonitor<D>>,
         table: &Rc<PartitionTable<D>>,
         buffer: &Rc<WriteBuffer<D>>,
         journal: &Rc<Journal<D>>,
@@ -55,6 +58,7 @@ impl<D: Disk> PartitionHost<D> {
             env: Rc::clone(env),
             clock: Rc::clone(clock),
             health: Rc::clone(health),
+            space: Rc::clone(space),
             table: Rc::clone(table),
             buffer: Rc::clone(buffer),
             journal: Rc::clone(journal),

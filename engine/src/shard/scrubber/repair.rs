@@ -87,6 +87,10 @@ impl<D: Disk> Scrubber<D> {
             self.table.try_lock_closed_segments(key).ok_or(RepairError::Busy)?
         };
         let repaired = self.repair_locked(slot, key, first, piece).await;
+        if let Some(partition) = self.table.borrow_mut().partition(slot).filter(|p| p.is_being_copied) {
+            // The copy may have the corrupt bytes, so it must start again.
+            partition.revision += 1;
+        }
         self.table.unlock_closed_segments(slot);
         repaired
     }

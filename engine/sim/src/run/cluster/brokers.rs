@@ -104,6 +104,7 @@ impl Brokers {
     pub(super) fn count_journal(&self, broker: usize, crashes: bool) {
         for core in self.nodes.borrow()[broker].iter().flat_map(|node| &node.cores) {
             self.story.borrow_mut().count_journal(&core.shard.stats(), crashes);
+            self.story.borrow_mut().directory_moves += core.counters.partitions_moved.get();
         }
     }
 
@@ -173,14 +174,14 @@ impl Brokers {
     pub(super) fn shard(&self, broker: usize, state: &PartitionState) -> Option<Shard<SimDisk>> {
         let nodes = self.nodes.borrow();
         let cores = &nodes[broker].as_ref()?.cores;
-        Some(cores[usize::from(state.core.0) % cores.len()].shard.clone())
+        Some(cores[usize::from(cores[0].node.core_of(state).0)].shard.clone())
     }
 
     /// The metadata on the core that has a broker's replica. It can lag behind core 0's.
     pub(super) fn replica_image(&self, broker: usize, state: &PartitionState) -> Option<Image> {
         let nodes = self.nodes.borrow();
         let cores = &nodes[broker].as_ref()?.cores;
-        Some(cores[usize::from(state.core.0) % cores.len()].catalog().image().clone())
+        Some(cores[usize::from(cores[0].node.core_of(state).0)].catalog().image().clone())
     }
 
     /// How far a broker's replica is.

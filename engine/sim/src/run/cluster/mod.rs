@@ -18,6 +18,7 @@
 //! | `read_back` | the final read of every replica at both isolation levels |
 //! | `admin` | creates topics and deletes records |
 //! | `reassigner` | reassigns partitions |
+//! | `log_dirs` | moves replicas between log directories |
 //! | `invariants` | checks of all replicas, during the run and after convergence |
 //!
 //! Invariants:
@@ -40,6 +41,7 @@ mod history;
 mod invariants;
 mod keyed_writer;
 mod ledger;
+mod log_dirs;
 mod machines;
 mod members;
 pub mod plan;

@@ -1,0 +1,46 @@
+//! Requests moves between log directories, and checks that they leave no files behind.
+
+use engine::io::FileName;
+use wire::alter_replica_log_dirs::{Dir, Request, Response, Topic};
+use wire::{ErrorCode, Message, Reader};
+
+use super::brokers::{Brokers, id};
+use super::ledger::Partition;
+use crate::random::Random;
+use crate::run::topic::CheckResult;
+use crate::world::World;
+
+/// Requests a random directory for each replica. Drawing the current one cancels an earlier move.
+pub(super) async fn move_replicas(
+    brokers: &Brokers,
+    partition: &Partition,
+    random: &mut Random,
+) -> CheckResult {
+    const VERSION: i16 = 2;
+    let Some((_, state)) = brokers.partition(partition) else { return Ok(()) };
+    for broker in (0..brokers.count).filter(|broker| state.replicas.contains(&id(*broker))) {
+        let Some(image) = brokers.image(broker) else { continue };
+        let directories = image.directories(id(broker));
+        let Some(directory) = directories.get(random.index(directories.len().max(1))) else { continue };
+        brokers.trace(|| partition.told(&format!("moving to {} on machine {broker}", directory.path)));
+        let topics = vec![Topic { name: &partition.topic, partitions: vec![partition.index] }];
+        let request = Request { dirs: vec![Dir { path: &directory.path, topics }] };
+        let Some(body) = brokers.request(broker, (VERSION, &request), random).await else { continue };
+        let response = Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
+        let error = response.results[0].partitions[0].error_code;
+        if error != ErrorCode::None && !error.is_retriable() {
+            return Err(format!("the move to {} is refused: {error:?}", directory.path));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that at most one of a broker's disks has files of the partition.
+pub(super) fn check_single_copy(brokers: &Brokers, disks: &[World], partition: &Partition) -> CheckResult {
+    let Some((key, _)) = brokers.partition(partition).filter(|_| disks.len() > 1) else { return Ok(()) };
+    let prefix = format!("{}/", FileName::partition_dir(key));
+    match disks.iter().filter(|disk| disk.has_file(|name| name.starts_with(&prefix))).count() {
+        0 | 1 => Ok(()),
+        count => Err(partition.told(&format!("{count} log directories of one broker have its files"))),
+    }
+}

@@ -1,0 +1,92 @@
+//! One of a broker's log directories fails, slows down, returns or is replaced.
+
+use std::time::Duration;
+
+use sim::World;
+
+use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
+use crate::txn_client::create;
+
+/// The topics in the metadata directory and the second directory of machine 0, which leads both.
+const TOPICS: [&str; 2] = ["intact", "affected"];
+const AFFECTED: &str = TOPICS[1];
+
+/// Returns the cluster and the second disk of machine 0. Each topic has one record.
+fn start(seed: u64, replicas: &[usize]) -> (Cluster, World) {
+    let cluster = Cluster::with_log_dirs(seed, BROKERS, 2);
+    for topic in TOPICS {
+        create(&cluster, topic, replicas, &[]);
+        assert_eq!(cluster.produce(topic, "first"), Some(0));
+    }
+    let disk = cluster.universe.machine(0).log_dir(1);
+    (cluster, disk)
+}
+
+fn restart_with(cluster: &mut Cluster, disks: &[usize]) {
+    cluster.crash(0);
+    cluster.log_dirs[0] = disks.to_vec();
+    cluster.start_all();
+    cluster.universe.pass(SETTLED);
+}
+
+#[test]
+fn only_the_replicas_of_a_failed_disk_fail_over_and_its_replacement_catches_up() {
+    let (mut cluster, disk) = start(1, &[0, 1, 2]);
+    disk.fail_disk();
+    cluster.produce(AFFECTED, "reveals the failure");
+    cluster.universe.pass(SETTLED);
+    assert_eq!(
+        TOPICS.map(|topic| (cluster.leader(topic), cluster.in_sync(topic))),
+        [(Some(0), 3), (Some(1), 2)]
+    );
+    assert!(TOPICS.iter().all(|topic| cluster.produce(topic, "second").is_some()));
+    restart_with(&mut cluster, &[0, 1]);
+    assert_eq!(TOPICS.map(|topic| cluster.in_sync(topic)), [3, 2]);
+    let records = cluster.consume(AFFECTED);
+    restart_with(&mut cluster, &[0, 2]);
+    assert_eq!(cluster.in_sync(AFFECTED), 3);
+    cluster.kill(1);
+    cluster.universe.pass(SETTLED);
+    assert_eq!((cluster.leader(AFFECTED), cluster.consume(AFFECTED)), (Some(0), records));
+}
+
+#[test]
+fn a_sole_replica_is_offline_until_its_disk_returns() {
+    let (mut cluster, disk) = start(2, &[0]);
+    disk.fail_disk();
+    assert_eq!(cluster.produce(AFFECTED, "reveals the failure"), None);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(TOPICS.map(|topic| cluster.leader(topic)), [Some(0), None]);
+    disk.repair_disk();
+    cluster.universe.pass(SETTLED);
+    assert!(cluster.produce(AFFECTED, "second") > Some(0));
+    let records = cluster.consume(AFFECTED);
+    for disks in [&[0][..], &[0, 2]] {
+        restart_with(&mut cluster, disks);
+        assert_eq!(TOPICS.map(|topic| cluster.leader(topic)), [Some(0), None]);
+    }
+    restart_with(&mut cluster, &[0, 2, 1]);
+    assert_eq!(cluster.consume(AFFECTED), records);
+}
+
+#[test]
+fn the_last_in_sync_replica_does_not_return_empty_on_a_replaced_disk() {
+    let (mut cluster, _) = start(3, &[0, 1]);
+    cluster.kill(1);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.produce(AFFECTED, "only on machine 0"), Some(1));
+    restart_with(&mut cluster, &[0, 2]);
+    cluster.universe.pass(WHOLE);
+    assert_eq!(cluster.leader(AFFECTED), None);
+    restart_with(&mut cluster, &[0, 1]);
+    assert_eq!((cluster.consume(AFFECTED).len(), cluster.in_sync(AFFECTED)), (2, 2));
+}
+
+#[test]
+fn a_slow_disk_gives_up_only_its_own_leaderships() {
+    let (cluster, disk) = start(4, &[0, 1, 2]);
+    disk.faults(|faults| faults.flushes_late = Duration::from_secs(4));
+    cluster.produce(AFFECTED, "reveals the latency");
+    cluster.universe.pass(SETTLED);
+    assert_eq!(TOPICS.map(|topic| cluster.leader(topic)), [Some(0), Some(1)]);
+}

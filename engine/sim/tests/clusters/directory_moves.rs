@@ -1,0 +1,243 @@
+//! AlterReplicaLogDirs: moves under load, throttling, cancellation, crashes and disk faults.
+
+use std::time::Duration;
+
+use sim::World;
+use sim::node::log_dir_path;
+use wire::{ErrorCode, Message, Reader, alter_replica_log_dirs as alter, describe_log_dirs as describe};
+
+use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
+use crate::txn_client::create;
+
+const TOPIC: &str = "orders";
+
+/// Makes a move of the initial records take about seven seconds.
+const THROTTLE: [(&str, &str); 1] = [("replica.alter.log.dirs.io.max.bytes.per.second", "4096")];
+
+/// Brokers with two log directories, and a partition with several segments that machine 0 leads.
+struct Fixture {
+    cluster: Cluster,
+    acknowledged: Vec<(i64, String)>,
+    /// The disks of machine 0 that do and do not have the replica at first.
+    source: usize,
+    target: usize,
+}
+
+impl Fixture {
+    fn new(
+        seed: u64,
+        brokers: usize,
+        replicas: &[usize],
+        settings: &[(&'static str, &'static str)],
+    ) -> Fixture {
+        let cluster = Cluster::with_layout(seed, brokers, vec![2; brokers], 2, settings);
+        create(&cluster, TOPIC, replicas, &[("segment.ms", "300")]);
+        let mut fixture = Fixture { cluster, acknowledged: Vec::new(), source: 0, target: 0 };
+        for _ in 0..10 {
+            assert!(fixture.produce());
+            fixture.cluster.universe.pass(Duration::from_millis(100));
+        }
+        // A restart writes the buffered records to their segments.
+        fixture.cluster.kill(0);
+        fixture.cluster.start_all();
+        fixture.cluster.universe.pass(SETTLED);
+        assert!(fixture.produce() && fixture.produce());
+        fixture.source = fixture.directory(0);
+        fixture.target = 1 - fixture.source;
+        fixture
+    }
+
+    fn produce(&mut self) -> bool {
+        let text = format!("{:3000}", self.acknowledged.len());
+        let offset = self.cluster.produce(TOPIC, &text);
+        self.acknowledged.extend(offset.map(|offset| (offset, text)));
+        offset.is_some()
+    }
+
+    fn disk(&self, number: usize) -> World {
+        self.cluster.universe.machine(0).log_dir(number)
+    }
+
+    fn request_move(&self, machine: usize, disk: usize) -> ErrorCode {
+        self.cluster.ask(machine, async move |connection| {
+            let (path, topics) =
+                (log_dir_path(disk), vec![alter::Topic { name: TOPIC, partitions: vec![0] }]);
+            let request = alter::Request { dirs: vec![alter::Dir { path: &path, topics }] };
+            let body = connection.call(2, &request).await.expect("a response");
+            let response = alter::Response::decode(2, &mut Reader::new(&body)).expect("it parses");
+            response.results[0].partitions[0].error_code
+        })
+    }
+
+    fn start_move(&self) {
+        assert_eq!(self.request_move(0, self.target), ErrorCode::None);
+    }
+
+    /// The current or the future replica in DescribeLogDirs, with its disk.
+    fn describe(&self, machine: usize, is_future: bool) -> Option<(usize, describe::DirPartition)> {
+        self.cluster.ask(machine, async move |connection| {
+            let body = connection.call(4, &describe::Request { topics: None }).await.expect("a response");
+            let response = describe::Response::decode(4, &mut Reader::new(&body)).expect("it parses");
+            response.results.into_iter().enumerate().find_map(|(disk, dir)| {
+                let mut partitions = dir.topics.into_iter().flat_map(|topic| topic.partitions);
+                Some((disk, partitions.find(|partition| partition.is_future_key == is_future)?))
+            })
+        })
+    }
+
+    fn directory(&self, machine: usize) -> usize {
+        self.describe(machine, false).expect("a replica").0
+    }
+
+    fn disks_with_files(&self) -> Vec<usize> {
+        (0..2).filter(|disk| self.disk(*disk).has_file(|name| name.starts_with("topics/"))).collect()
+    }
+
+    /// Asserts that the move has ended with the only copy on `disk`, and that the partition is complete and writable.
+    #[track_caller]
+    fn assert_settled_on(&mut self, disk: usize) {
+        assert_eq!((self.directory(0), self.describe(0, true)), (disk, None));
+        assert_eq!(self.disks_with_files(), [disk]);
+        assert!(self.produce());
+        let read = self.cluster.consume(TOPIC);
+        assert!(
+            self.acknowledged.iter().all(|record| read.contains(record)),
+            "acknowledged records are missing"
+        );
+    }
+
+    fn cut_power_and_restart(&mut self) {
+        self.cluster.crash(0);
+        self.cluster.start_all();
+        self.cluster.universe.pass(SETTLED);
+    }
+
+    /// Runs until `condition` holds. The steps are shorter than most disk operations.
+    fn run_until(&self, condition: impl Fn() -> bool) {
+        let deadline = self.cluster.universe.now() + SETTLED;
+        while !condition() {
+            assert!(self.cluster.universe.now() < deadline, "the move is stuck");
+            self.cluster.universe.pass(Duration::from_micros(50));
+        }
+    }
+}
+
+#[test]
+fn leaders_and_followers_move_under_load_without_moving_other_replicas() {
+    let mut fixture = Fixture::new(1, BROKERS, &[0, 1, 2], &[]);
+    let mut expected = [0, 1, 2].map(|machine| fixture.directory(machine));
+    for machine in [0, 1, 2, 0] {
+        expected[machine] = 1 - expected[machine];
+        assert_eq!(fixture.request_move(machine, expected[machine]), ErrorCode::None);
+        for _ in 0..20 {
+            fixture.produce();
+        }
+        fixture.cluster.universe.pass(SETTLED);
+        assert_eq!([0, 1, 2].map(|machine| fixture.directory(machine)), expected);
+        assert_eq!(fixture.cluster.in_sync(TOPIC), BROKERS);
+        fixture.assert_settled_on(expected[0]);
+    }
+}
+
+#[test]
+fn a_throttled_move_shows_a_future_replica_and_resumes_after_a_restart() {
+    let mut fixture = Fixture::new(2, 1, &[0], &THROTTLE);
+    fixture.start_move();
+    fixture.cut_power_and_restart();
+    let (disk, future) = fixture.describe(0, true).expect("the move is running");
+    let (_, current) = fixture.describe(0, false).expect("a replica");
+    assert_eq!(disk, fixture.target);
+    assert!(
+        (1..current.partition_size).contains(&future.partition_size) && future.offset_lag > 0,
+        "{future:?}"
+    );
+    assert!(fixture.produce());
+    fixture.cluster.universe.pass(WHOLE);
+    fixture.assert_settled_on(fixture.target);
+}
+
+#[test]
+fn cancelling_a_move_or_deleting_its_topic_removes_the_partial_copy() {
+    let mut fixture = Fixture::new(3, 1, &[0], &THROTTLE);
+    fixture.start_move();
+    fixture.run_until(|| fixture.disks_with_files().len() == 2);
+    assert_eq!(fixture.request_move(0, fixture.source), ErrorCode::None);
+    fixture.cluster.universe.pass(WHOLE);
+    fixture.assert_settled_on(fixture.source);
+
+    fixture.start_move();
+    fixture.run_until(|| fixture.disks_with_files().len() == 2);
+    fixture.cluster.delete(0, TOPIC);
+    fixture.cluster.universe.pass(SETTLED);
+    assert!(fixture.disks_with_files().is_empty());
+}
+
+#[test]
+fn a_power_loss_at_any_step_of_a_move_loses_nothing() {
+    for step in 0.. {
+        let mut fixture = Fixture::new(4, 1, &[0], &[]);
+        fixture.start_move();
+        let steps = || fixture.disk(0).persist_steps() + fixture.disk(1).persist_steps();
+        let (last, is_done) = (steps() + step, || fixture.disks_with_files() == [fixture.target]);
+        fixture.run_until(|| steps() >= last || is_done());
+        let was_done = is_done();
+        println!("power loss after {step} steps");
+        fixture.cut_power_and_restart();
+        fixture.assert_settled_on(fixture.target);
+        if was_done {
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_full_or_failed_destination_leaves_the_replica_in_place() {
+    let mut fixture = Fixture::new(5, 1, &[0], &THROTTLE);
+    // The destination must not be the metadata directory.
+    assert_eq!(fixture.request_move(0, 0), ErrorCode::None);
+    fixture.cluster.universe.pass(WHOLE);
+    let disk = fixture.disk(1);
+    for is_full in [true, false] {
+        assert_eq!(fixture.request_move(0, 1), ErrorCode::None);
+        fixture.run_until(|| fixture.disks_with_files().len() == 2);
+        if is_full {
+            disk.faults(|faults| faults.capacity = Some(0))
+        } else {
+            disk.fail_disk()
+        }
+        fixture.cluster.universe.pass(2 * WHOLE);
+        assert_eq!(fixture.describe(0, true), None, "the move is abandoned");
+        assert!(fixture.produce());
+        disk.faults(|faults| *faults = sim::Faults::default());
+        fixture.cluster.universe.pass(WHOLE);
+        fixture.assert_settled_on(0);
+    }
+}
+
+#[test]
+fn invalid_moves_get_kafkas_error_codes() {
+    let mut fixture = Fixture::new(6, BROKERS, &[0], &[]);
+    assert_eq!(fixture.request_move(0, 7), ErrorCode::LogDirNotFound);
+    assert_eq!(fixture.request_move(1, 1), ErrorCode::ReplicaNotAvailable);
+    fixture.disk(1).fail_disk();
+    fixture.cut_power_and_restart();
+    assert_eq!(fixture.request_move(0, fixture.target), ErrorCode::KafkaStorageError);
+}
+
+/// The quorum commits a move, but the broker crashes before it has applied the change. Returns whether its log survives.
+#[cfg(debug_assertions)]
+pub(crate) fn survives_a_commit_that_the_broker_missed() -> bool {
+    let mut fixture = Fixture::new(7, BROKERS, &[0], &[]);
+    let epoch = |machine: usize| {
+        let catalog = fixture.cluster.nodes[machine].as_ref().expect("it runs").cores[0].catalog();
+        catalog.image().topic(TOPIC).expect("it exists").partitions[0].leader_epoch
+    };
+    let before = epoch(0);
+    fixture.disk(0).faults(|faults| faults.flushes_late = Duration::from_millis(50));
+    fixture.start_move();
+    fixture.run_until(|| epoch(1) > before || epoch(2) > before);
+    assert_eq!(epoch(0), before);
+    fixture.disk(0).faults(|faults| faults.flushes_late = Duration::ZERO);
+    fixture.cut_power_and_restart();
+    fixture.cluster.consume(TOPIC) == fixture.acknowledged
+}

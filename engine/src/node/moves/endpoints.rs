@@ -1,0 +1,60 @@
+//! The steps of a move between log directories that run on its source and destination cores.
+
+use std::rc::Rc;
+
+use super::state::PartitionMover;
+use crate::base::{LeaderEpoch, PartitionKey};
+use crate::io::{DiskResult, Runtime};
+use crate::shard::QuiescedPartition;
+
+impl<R: Runtime> PartitionMover<R> {
+    /// Whether this core's directory is free of files of the partition. If not, their removal is started.
+    pub(super) async fn clear_destination(self: &Rc<Self>, key: PartitionKey) -> DiskResult<bool> {
+        let has_files = self.shard.host().partitions_with_files(key.topic).await?.contains(&key);
+        if has_files && self.is_stray(key) {
+            self.start_replica_removal(key);
+        }
+        Ok(!has_files && !self.is_being_removed(key) && self.is_stray(key))
+    }
+
+    /// Keeps this core from creating the partition or treating its files as stray, until [`Self::end_reservation`].
+    pub(super) fn reserve(&self, key: PartitionKey) {
+        self.reserved.borrow_mut().insert(key);
+    }
+
+    /// Stops serving a replica that the metadata assigns to another log directory from `epoch` on. The source of a move
+    /// keeps its records until the move is complete.
+    pub(in crate::node) fn leave_directory(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch) {
+        if self.reserved.borrow().contains(&key) {
+            self.replicas.step_down(key, epoch);
+        } else {
+            self.start_replica_removal(key);
+        }
+    }
+
+    /// Resumes this core's copy of the replica if it `is_current` and still assigned here. Otherwise removes the copy.
+    pub(super) fn end_reservation(
+        self: &Rc<Self>,
+        key: PartitionKey,
+        quiesced: Option<QuiescedPartition>,
+        is_current: bool,
+    ) {
+        self.reserved.borrow_mut().remove(&key);
+        self.shard.host().end_copy_out(key);
+        let (catalog, node) = (self.context.catalog(), &self.context.node);
+        let state = catalog.image().partition(key).filter(|state| self.is_in_this_directory(state));
+        let must_remove = match state.map(|state| node.core_of(state)) {
+            None => true,
+            // The removal ends by creating a replica that was assigned here during the reservation.
+            Some(owner) if owner == self.context.id => !is_current || self.shard.bounds(key).is_err(),
+            // Another core of this directory now owns the files.
+            Some(_) => false,
+        };
+        if must_remove {
+            self.start_replica_removal(key);
+        }
+        if let Some(quiesced) = quiesced {
+            self.shard.host().release(quiesced);
+        }
+    }
+}
