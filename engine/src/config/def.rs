@@ -150,6 +150,12 @@ pub(super) fn list_items(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').map(str::trim).filter(|w| !w.is_empty())
 }
 
+/// Splits a list of directories. A single one is taken literally, because its name may end with a comma.
+pub(super) fn directories(value: &str) -> Vec<String> {
+    let items: Vec<String> = list_items(value).map(str::to_owned).collect();
+    if items.len() > 1 { items } else { vec![value.to_owned()] }
+}
+
 /// What a setting does here.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Support {

@@ -11,8 +11,11 @@
 //! `engine::config` defines all settings. An unknown setting is an error, except in a `server.properties` or a `KAFKA_`
 //! variable, which may contain settings that only Kafka has.
 
+mod container;
 mod file;
+mod host_names;
 mod jaas_file;
+mod known;
 mod listen_flag;
 mod providers;
 mod zookeeper;
@@ -27,11 +30,21 @@ use engine::config::{Origin, broker};
 use store::runtime::{RingKind, ZeroCopyMode};
 
 use crate::cores::CpuSelection;
+use container::Environment;
+use known::{is_known, is_service_link};
 
 /// A setting that is unknown or cannot be: one sentence.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidConfig(pub String);
+
+/// The settings of a configuration file, neither validated nor resolved.
+///
+/// # Errors
+/// The file is unreadable or malformed.
+pub fn file_settings(path: &Path) -> Result<Vec<(String, String)>, InvalidConfig> {
+    Ok(file::read(path)?.values)
+}
 
 /// Where settings are read from.
 #[derive(Clone, Default, Debug)]
@@ -40,7 +53,7 @@ pub struct ConfigSources {
     pub file: Option<PathBuf>,
     /// `name=value`, as given to `--set`, in order.
     pub set: Vec<String>,
-    /// The environment; names that do not begin with `RINGLOG_` or `KAFKA_` are left alone.
+    /// The environment; settings come from `RINGLOG_*`, `KAFKA_*` and `CLUSTER_ID`.
     pub env: Vec<(String, String)>,
     /// Flags of their own, by the setting that they stand for: `listeners`, `log.dirs`, `server.cores`.
     pub flags: Vec<(String, String)>,
@@ -53,12 +66,16 @@ pub struct Config {
     pub broker: BrokerSettings,
     /// What was asked for and does not happen, in one line.
     pub warning: Option<String>,
+    /// SCRAM users from the environment, which the first start creates.
+    pub initial_users: engine::metadata::Credentials,
     /// CPUs, one executor each.
     pub cores: CpuSelection,
     /// `server.shards`; 0 derives the count from the CPUs and the memory.
     pub shards: usize,
     /// `server.ring`.
     pub ring: RingKind,
+    /// Whether `server.ring` is `auto`.
+    pub is_ring_auto: bool,
     /// `server.busy_poll_us`.
     pub busy_poll: Duration,
     /// `net.zero_copy`.
@@ -107,12 +124,8 @@ impl Default for Config {
 
 const PREFIX: &str = "RINGLOG_";
 
-/// How container images of Kafka take a setting: `KAFKA_NUM_PARTITIONS`, or `KAFKA_CFG_NUM_PARTITIONS` with Bitnami's, is
-/// `num.partitions`.
-const KAFKA_PREFIXES: [&str; 2] = ["KAFKA_CFG_", "KAFKA_"];
-
 /// Variables that begin with our prefix and belong to the tool, not to the broker.
-const NOT_OURS: &[&str] = &["RINGLOG_LOG", "RINGLOG_BROKERS", "RINGLOG_COMMAND_CONFIG"];
+const NOT_OURS: &[&str] = &["RINGLOG_LOG", "RINGLOG_BROKERS", "RINGLOG_PROFILE", "RINGLOG_COMMAND_CONFIG"];
 
 /// What a broker of Kafka listens on unless its file or its container's environment says otherwise.
 const KAFKA_LISTENERS: &str = "PLAINTEXT://:9092";
@@ -123,16 +136,20 @@ impl Config {
     /// # Errors
     /// The first setting that is unknown or refused.
     pub fn load(sources: &ConfigSources) -> Result<Config, InvalidConfig> {
+        Config::load_below(Path::new("/"), sources)
+    }
+
+    /// Looks for the well-known files of container images below `root`.
+    fn load_below(root: &Path, sources: &ConfigSources) -> Result<Config, InvalidConfig> {
         let mut unknown = Vec::new();
-        let jaas = jaas_file::read(&sources.env)?;
+        let env = Environment { variables: &sources.env, root };
+        let jaas = jaas_file::read(&env)?;
         let mut layers = vec![Layer { origin: Origin::File, values: jaas.settings }];
         let contents = sources.file.as_deref().map(file::read).transpose()?;
         let zookeeper = zookeeper::servers(contents.as_ref().map_or(&[], |file| &file.values), &sources.env);
-        let containers = of_containers(&sources.env);
-        if contents.as_ref().is_some_and(|c| c.is_kafkas) || containers.contains_key("advertised.listeners") {
-            let values = BTreeMap::from([("listeners".to_owned(), KAFKA_LISTENERS.to_owned())]);
-            layers.push(Layer { origin: Origin::File, values });
-        }
+        let containers = env.settings();
+        let has_kafka_defaults =
+            contents.as_ref().is_some_and(|c| c.is_kafkas) || containers.contains_key("advertised.listeners");
         if let Some(contents) = contents {
             let values = match contents.is_kafkas {
                 true => of_kafkas_file(contents.values, &mut unknown),
@@ -142,30 +159,34 @@ impl Config {
         }
         layers.push(Layer { origin: Origin::Env, values: containers });
         layers.push(Layer { origin: Origin::Env, values: named(of_environment(&sources.env)?) });
-        let set = sources.set.iter().map(|item| {
-            let (name, value) = item.split_once('=').ok_or_else(|| {
-                InvalidConfig(format!("--set {item:?} has no value: write --set name=value"))
-            })?;
-            Ok((name.trim().to_owned(), value.to_owned()))
-        });
-        layers.push(Layer {
-            origin: Origin::Set,
-            values: named(set.collect::<Result<Vec<_>, InvalidConfig>>()?),
-        });
+        layers.push(Layer { origin: Origin::Set, values: named(parse_assignments(&sources.set)?) });
         layers.push(Layer { origin: Origin::Flag, values: named(sources.flags.clone()) });
         providers::resolve(&mut layers, &sources.env)?;
         layers.iter_mut().for_each(|layer| at_home(&mut layer.values, &sources.env));
+        host_names::resolve(&mut layers)?;
+        let (mut implied, initial_users) =
+            container::implied_settings(&env, &layers).map_err(InvalidConfig)?;
+        if has_kafka_defaults {
+            implied.values.entry("listeners".to_owned()).or_insert_with(|| KAFKA_LISTENERS.to_owned());
+        }
+        layers.insert(0, implied);
         let host_name = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let broker =
             BrokerSettings::parse_on_host(&layers, &host_name).map_err(|error| match &jaas.read_error {
                 Some(cause) if error.name == jaas_file::SETTING => InvalidConfig(format!("{cause}; {error}")),
-                _ => InvalidConfig(error.to_string()),
+                _ => InvalidConfig(container::explain(&env, &layers[1..], &error)),
             })?;
         let standalone =
             zookeeper::check(&broker, zookeeper).map_err(|reason| InvalidConfig(reason.to_owned()))?;
         let downgrade = listen_flag::check(&layers, &broker)?;
-        let mut config = Config::resolve(broker, &unknown)?;
-        let warnings = [standalone, downgrade, jaas.read_error, config.warning.take()];
+        let mut config = Config { initial_users, ..Config::resolve(broker, &unknown)? };
+        let warnings = [
+            standalone,
+            downgrade,
+            jaas.read_error,
+            config.warning.take(),
+            container::ignored_variables(&env),
+        ];
         config.warning = warnings.into_iter().flatten().reduce(|all, next| format!("{all}; {next}"));
         Ok(config)
     }
@@ -196,9 +217,13 @@ impl Config {
                 ))
             })?,
             shards: number("server.shards") as usize,
+            is_ring_auto: text("server.ring") == "auto",
             ring: match text("server.ring").as_str() {
                 "plain" => RingKind::Plain,
                 "glommio" => RingKind::Glommio,
+                "epoll" => RingKind::Epoll,
+                // If the probe fails, starting the first core reports the reason.
+                "io_uring" => store::runtime::probe_io_uring().unwrap_or(RingKind::Own),
                 _ => RingKind::of_kernel(),
             },
             busy_poll: Duration::from_micros(number("server.busy_poll_us")),
@@ -223,6 +248,7 @@ impl Config {
             // Empty is no address, and all others were checked.
             admin: engine::config::address(&text("admin.listen")),
             host_probe: None,
+            initial_users: BTreeMap::new(),
             broker,
         })
     }
@@ -248,6 +274,14 @@ impl Config {
     }
 }
 
+fn parse_assignments(items: &[String]) -> Result<Vec<(String, String)>, InvalidConfig> {
+    let parse = |item: &String| match item.split_once('=') {
+        Some((name, value)) => Ok((name.trim().to_owned(), value.to_owned())),
+        None => Err(InvalidConfig(format!("--set {item:?} has no value: write --set name=value"))),
+    };
+    items.iter().map(parse).collect()
+}
+
 /// Settings by name, the later of two of a name. Kafka's may have their section before them.
 fn named(settings: Vec<(String, String)>) -> BTreeMap<String, String> {
     let bare = |name: String| match name.strip_prefix("kafka.") {
@@ -268,13 +302,6 @@ fn of_kafkas_file(settings: Vec<(String, String)>, unknown: &mut Vec<String>) ->
         }
     }
     values
-}
-
-/// Whether the broker uses or refuses a setting. Its value is checked later, once placeholders are resolved.
-fn is_known(name: &str, value: &str) -> bool {
-    broker::def(name).is_some()
-        || providers::is_declaration(name)
-        || broker::check_of_listener(name, value) != Ok(false)
 }
 
 /// What is asked for and does not happen.
@@ -301,45 +328,17 @@ fn warning(broker: &BrokerSettings, unknown: &[String]) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 
-/// What containers of Kafka are told by their environment. It is full of other things that begin alike
-/// (`KAFKA_HEAP_OPTS`), so that only names of settings count.
-fn of_containers(env: &[(String, String)]) -> BTreeMap<String, String> {
-    let setting = |(name, value): &(String, String)| {
-        let name = KAFKA_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix))?;
-        let name = name.to_ascii_lowercase().replace("___", "-").replace('_', ".").replace("..", "_");
-        is_known(&name, value).then(|| (name, value.clone()))
-    };
-    env.iter().filter_map(setting).chain(env.iter().filter_map(bitnami_client_auth)).collect()
-}
-
-/// Bitnami's image requires client certificates through `KAFKA_TLS_CLIENT_AUTH` or `KAFKA_TLS_<LISTENER>_CLIENT_AUTH`.
-fn bitnami_client_auth((variable, value): &(String, String)) -> Option<(String, String)> {
-    let name = match variable.strip_prefix("KAFKA_TLS")?.strip_suffix("_CLIENT_AUTH")? {
-        "" => "ssl.client.auth".to_owned(),
-        listener => {
-            format!("listener.name.{}.ssl.client.auth", listener.strip_prefix('_')?.to_ascii_lowercase())
-        }
-    };
-    value.trim().eq_ignore_ascii_case("required").then(|| (name, "required".to_owned()))
-}
-
 fn of_environment(env: &[(String, String)]) -> Result<Vec<(String, String)>, InvalidConfig> {
     let mut out = Vec::new();
     for (name, value) in env {
         if let Some(rest) = name.strip_prefix(PREFIX)
             && !NOT_OURS.contains(&name.as_str())
-            && !is_of_a_service(rest)
+            && !is_service_link(rest)
         {
             out.push((from_env(name, rest)?, value.clone()));
         }
     }
     Ok(out)
-}
-
-/// Kubernetes tells every container of each Service by its name: one called `ringlog` gives `RINGLOG_PORT`,
-/// `RINGLOG_SERVICE_HOST`, `RINGLOG_PORT_9092_TCP_ADDR` and more.
-fn is_of_a_service(rest: &str) -> bool {
-    !rest.contains("__") && rest.split('_').any(|word| matches!(word, "PORT" | "SERVICE"))
 }
 
 /// The setting that a variable names. Names of variables have no dots, so an underscore stands for whatever joins the
@@ -359,16 +358,24 @@ fn from_env(whole: &str, rest: &str) -> Result<String, InvalidConfig> {
     )))
 }
 
-/// A data directory below `~`, which only shells know. One that an earlier start made under that very name stays it.
+/// Expands `~` in the data directories and drops empty list items. A directory that exists under the literal name is kept.
 fn at_home(values: &mut BTreeMap<String, String>, env: &[(String, String)]) {
     let home = env.iter().find(|(name, home)| name == "HOME" && !home.is_empty());
-    for name in ["log.dirs", "log.dir"] {
-        if let (Some(value), Some((_, home))) = (values.get_mut(name), home)
-            && let Some(rest) = value.trim().strip_prefix("~/")
-            && !Path::new(value.trim()).exists()
-        {
-            *value = format!("{}/{rest}", home.trim_end_matches('/'));
+    let expand = |dir: &str| match (dir.strip_prefix("~/"), home) {
+        (Some(rest), Some((_, home))) if !Path::new(dir).exists() => {
+            format!("{}/{rest}", home.trim_end_matches('/'))
         }
+        _ => dir.to_owned(),
+    };
+    for name in ["log.dirs", "log.dir", "metadata.log.dir"] {
+        let Some(value) = values.get_mut(name) else { continue };
+        let literal = expand(value.trim());
+        let items = value.split(',').map(str::trim).filter(|dir| !dir.is_empty());
+        *value = if Path::new(&literal).exists() {
+            literal
+        } else {
+            items.map(expand).collect::<Vec<_>>().join(",")
+        };
     }
 }
 
@@ -404,7 +411,7 @@ mod tests {
         assert!(!config.broker.auto_create_topics);
         assert_eq!(config.broker.num_partitions, 3);
         assert_eq!(config.broker.node_id.0, 3);
-        assert_eq!(config.broker.data_dir, "flag");
+        assert_eq!(config.broker.log_dirs.join("|"), "flag");
         assert_eq!(config.journal_files, 6);
     }
 
@@ -436,9 +443,12 @@ mod tests {
 
     #[test]
     fn a_data_directory_below_the_home_is_there() {
-        let dir = |file: &str| load(file, &[], &[("HOME", "/home/me/")], &[]).unwrap().broker.data_dir;
+        let dir =
+            |file: &str| load(file, &[], &[("HOME", "/home/me/")], &[]).unwrap().broker.log_dirs.join("|");
         assert_eq!(dir("[kafka]\nlog.dirs = \"~/ringlog\"\n"), "/home/me/ringlog");
         assert_eq!(dir("[kafka]\nlog.dir = \"~me/ringlog\"\n"), "~me/ringlog");
+        assert_eq!(dir("[kafka]\nlog.dirs = \"~/a, ~/b\"\n"), "/home/me/a|/home/me/b");
+        assert_eq!(dir("[kafka]\nlog.dirs = \"/a,\"\n"), "/a");
     }
 
     #[test]

@@ -8,6 +8,8 @@ use std::path::Path;
 
 use engine::metadata::{Credentials, EncodedEntry, MetadataRecord, Position, encode_records};
 
+use super::error::StartError;
+
 const FILE: &str = "first_users";
 
 /// Leaves these users for the next start, beside those that wait already.
@@ -25,6 +27,16 @@ pub fn leave_first_users(data: &Path, users: Credentials) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(temporary, data.join(FILE))?;
     File::open(data)?.sync_all()
+}
+
+/// Queues the users from the environment if this is the directory's first start. Must run before `node.json` is written.
+pub(super) fn seed(data: &Path, users: &Credentials) -> Result<(), StartError> {
+    if users.is_empty() || data.join("node.json").exists() {
+        return Ok(());
+    }
+    leave_first_users(data, users.clone()).map_err(|e| {
+        StartError::precondition(format!("cannot store the initial users in {}: {e}", data.display()))
+    })
 }
 
 /// Those that wait.

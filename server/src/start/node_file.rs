@@ -1,13 +1,14 @@
-//! `node.json`: whose data directory this is. Written once, atomically. Beside it the mark of a clean
-//! stop, an empty file `clean` that is gone while a broker runs.
+//! `node.json`, the identity of a log directory, and `clean`, an empty file that exists only after a clean shutdown.
 //!
 //! | field | value |
 //! |---|---|
-//! | `version` | 1; another one is refused |
+//! | `version` | 1, or 2 once the broker has had several directories, so that older releases refuse them |
 //! | `cluster_id`, `directory_id` | random uuids |
 //! | `node_id` | `node.id` at the first start |
+//! | `metadata_directory_id` | the ID of the broker's metadata directory; absent in that directory itself |
 //!
-//! A cluster member keeps a copy in `meta/identity`: a CRC-32C, then the bytes of `node.json`. Each file restores the other.
+//! A cluster member, or a broker with several directories, keeps a copy in `meta/identity`: a CRC-32C,
+//! then the bytes of `node.json`. Each file restores the other.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -30,7 +31,26 @@ pub(super) struct DataDirIdentity {
     pub(super) unclean: bool,
 }
 
+/// What a directory holds before the broker opens it.
+#[derive(Clone, Debug)]
+pub(super) enum DirContents {
+    /// It has no broker data, or does not exist.
+    Empty,
+    Formatted(StoredIdentity),
+    /// Its identity cannot be established, for this reason.
+    Unreadable(String),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct StoredIdentity {
+    pub(super) node: NodeId,
+    pub(super) directory: Uuid,
+    /// `None` for the metadata directory itself.
+    pub(super) metadata_directory: Option<Uuid>,
+}
+
 const VERSION: u32 = 1;
+const VERSION_SEVERAL_DIRS: u32 = 2;
 const NODE_FILE: &str = "node.json";
 const COPY_FILE: &str = "meta/identity";
 const CLEAN_FILE: &str = "clean";
@@ -41,6 +61,8 @@ struct NodeFile {
     cluster_id: Uuid,
     node_id: i32,
     directory_id: Uuid,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    metadata_directory_id: Option<Uuid>,
 }
 
 /// Reads the file, or writes it at the first start; takes the mark of a clean stop away.
@@ -66,15 +88,16 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartEr
                 cluster_id: Uuid::new_v4(),
                 node_id: node.0,
                 directory_id: Uuid::new_v4(),
+                metadata_directory_id: None,
             };
             write(data, &file).map_err(failed)?;
             (file, true)
         }
         Err(e) => return Err(failed(e)),
     };
-    if file.version != VERSION {
+    if !(VERSION..=VERSION_SEVERAL_DIRS).contains(&file.version) {
         return Err(StartError::precondition(format!(
-            "{shown} has format version {}, but this build supports only {VERSION}: use the Ringlog version that wrote it",
+            "{shown} has format version {}, but this build supports only up to {VERSION_SEVERAL_DIRS}: use the Ringlog version that wrote it",
             file.version
         )));
     }
@@ -94,6 +117,64 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartEr
         sync_dir(data).map_err(failed)?;
     }
     Ok(DataDirIdentity { cluster: file.cluster_id, directory: file.directory_id, unclean: !clean && !first })
+}
+
+/// Opens a directory other than the metadata directory, which must be open. An empty one is formatted.
+pub(super) fn open_extra(data: &Path, metadata_dir: &Path) -> Result<DataDirIdentity, StartError> {
+    let failed = |dir: &Path, e: io::Error| {
+        StartError::precondition(format!("{} cannot be used: {e}", dir.join(NODE_FILE).display()))
+    };
+    let owner = upgrade(metadata_dir).map_err(|e| failed(metadata_dir, e))?;
+    keep_copy(metadata_dir)?;
+    if matches!(inspect(data), DirContents::Empty) {
+        let metadata_directory_id = Some(owner.directory_id);
+        write(data, &NodeFile { directory_id: Uuid::new_v4(), metadata_directory_id, ..owner })
+            .map_err(|e| failed(data, e))?;
+        mark_clean(data)?;
+    }
+    let identity = open(data, NodeId(owner.node_id))?;
+    keep_copy(data)?;
+    Ok(identity)
+}
+
+/// Raises the metadata directory's version. An older release would serve the other directories' replicas as empty logs.
+fn upgrade(data: &Path) -> io::Result<NodeFile> {
+    let mut file = read(data)?;
+    if file.version < VERSION_SEVERAL_DIRS {
+        // The copy would restore the old version.
+        if read_copy(data).is_some() {
+            replace(&data.join(COPY_FILE), &[])?;
+        }
+        file.version = VERSION_SEVERAL_DIRS;
+        write(data, &file)?;
+    }
+    Ok(file)
+}
+
+/// Reads a directory's identity without modifying anything.
+pub(super) fn inspect(data: &Path) -> DirContents {
+    match read(data) {
+        Ok(file) => DirContents::Formatted(StoredIdentity {
+            node: NodeId(file.node_id),
+            directory: file.directory_id,
+            metadata_directory: file.metadata_directory_id,
+        }),
+        Err(e) if e.kind() == ErrorKind::NotFound => match refuse_strangers(data) {
+            Ok(()) => DirContents::Empty,
+            Err(refusal) => DirContents::Unreadable(refusal.to_string()),
+        },
+        Err(e) => DirContents::Unreadable(format!("cannot read {NODE_FILE}: {e}")),
+    }
+}
+
+fn read(data: &Path) -> io::Result<NodeFile> {
+    let file: NodeFile =
+        serde_json::from_slice(&read_copy(data).map_or_else(|| fs::read(data.join(NODE_FILE)), Ok)?)?;
+    if file.version <= VERSION_SEVERAL_DIRS {
+        Ok(file)
+    } else {
+        Err(io::Error::other("it has a newer format"))
+    }
 }
 
 /// Refuses a directory without the file that holds something all the same: a new cluster id on old data, or
@@ -150,16 +231,13 @@ fn read_copy(data: &Path) -> Option<Vec<u8>> {
 /// The broker and directory ids of an existing data directory. Changes nothing.
 pub(super) fn replica_key(data: &Path) -> Result<ReplicaKey, StartError> {
     let path = data.join(NODE_FILE);
-    let read = || -> io::Result<NodeFile> {
-        let file: NodeFile = serde_json::from_slice(&read_copy(data).map_or_else(|| fs::read(&path), Ok)?)?;
-        if file.version == VERSION { Ok(file) } else { Err(io::Error::other("it has a newer format")) }
-    };
-    let file =
-        read().map_err(|e| StartError::precondition(format!("{} cannot be read: {e}", path.display())))?;
+    let file = read(data)
+        .map_err(|e| StartError::precondition(format!("{} cannot be read: {e}", path.display())))?;
     Ok(ReplicaKey { node: NodeId(file.node_id), directory: file.directory_id })
 }
 
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+/// Replaces a file atomically and durably.
+pub(super) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_added_extension("new");
     let mut out = File::create(&temporary)?;
     out.write_all(bytes)?;

@@ -10,6 +10,7 @@ use store::runtime::ExecutorSettings;
 use store::{DiskSettings, RingDisk};
 
 use super::error::StartError;
+use super::log_dirs::StoredDirs;
 use super::node_file;
 
 /// A recovery that is planned but not yet written. It keeps the data directory locked.
@@ -27,6 +28,7 @@ impl PendingRecovery {
     /// # Errors
     /// The broker is running, or the directory does not hold intact metadata of a cluster.
     pub fn prepare(data: &Path, lost: &[NodeId]) -> Result<PendingRecovery, StartError> {
+        let data = &StoredDirs::identify(data)?.metadata;
         // Before the lock, which would create a mistyped directory.
         let own = node_file::replica_key(data)?;
         let _lock = DataDir::lock(data)?;

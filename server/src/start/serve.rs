@@ -1,7 +1,5 @@
 //! Starts, runs and stops one core with its sockets and mailboxes.
 
-use std::path::PathBuf;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -10,13 +8,13 @@ use engine::base::{CoreId, TopicId};
 use engine::config::BrokerSettings;
 use engine::controller::BrokerRegistration;
 use engine::io::{DiskError, DiskFault};
+use engine::metadata::METADATA_DIRECTORY;
 use engine::node::{
-    BootError, Booted, ClusterArgs, CoreArgs, CoreError, CoreSeed, LagTimestampCache, PeerSetup, Setup,
+    BootError, Booted, ClusterArgs, CoreArgs, CoreError, CoreSeed, LogDir, LogDirs, PeerSetup, Setup,
     StartupError, boot_broker, open_core, start_cores,
 };
 use engine::quorum::QuorumMember;
 use engine::shard::RecoveryError;
-use futures_util::future::{Either, select};
 use store::runtime::{Task, sleep, spawn};
 use store::{DiskSettings, RingDisk};
 
@@ -25,17 +23,11 @@ use super::error::StartError;
 use super::mailboxes::Mailboxes;
 use super::ports::CoreSockets;
 use super::stage::{Lifecycle, LifecycleStage};
-use crate::admin::{AdminState, ClusterView, ScrapeResponse};
+use crate::admin::{AdminState, start_core_tasks};
 use crate::config::Config;
 use crate::net::{ConnectionLimiter, ConnectionLimits, Net, NetSettings};
 use crate::peer::PeerNetwork;
 use crate::runtime::{Core, CoreRuntime, Handler, clock};
-
-/// How often a core publishes its metrics.
-const PUBLISH_EVERY: Duration = Duration::from_millis(250);
-
-/// Keeps a scraper in a tight loop from occupying the cores.
-const SCRAPE_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long a stopping core waits for disk operations in flight.
 const DISK_WAIT: Duration = Duration::from_secs(2);
@@ -46,7 +38,7 @@ pub(super) struct BrokerContext {
     pub(super) config: Config,
     /// The maximum request size in bytes.
     pub(super) request_bytes_max: usize,
-    pub(super) data: PathBuf,
+    pub(super) log_dirs: LogDirs,
     pub(super) admission: Arc<ConnectionLimiter>,
     pub(super) keys: super::encryption::PortTlsConfigs,
     /// The initial users from `ringlog cluster init`.
@@ -81,7 +73,10 @@ pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<BootHandoff
     let report = parts.report.clone();
     let result = async {
         let shared = parts.shared.clone();
-        let disk = open_disk(&shared).await?;
+        let mut disks = Vec::new();
+        for dir in shared.log_dirs.iter().filter(|dir| dir.cores > 0) {
+            disks.push(open_disk(&shared, dir).await?);
+        }
         let network = parts
             .doors
             .peers
@@ -91,9 +86,10 @@ pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<BootHandoff
         let network = network.map_err(|e| cannot_listen(parts.id, e))?;
         let (cluster, stopped) =
             (network.as_ref().zip(shared.peers.as_ref()), shared.stages.reached(LifecycleStage::Leave));
-        let booted = boot_broker(&CoreRuntime, &disk, &shared.setup, cluster, stopped).await;
+        let booted = boot_broker(&CoreRuntime, &disks, &shared.setup, cluster, stopped).await;
         let Booted { mut seeds, registration, member, deleted } =
             booted.map_err(|error| startup_error(&shared, error))?;
+        let disk = disks.into_iter().next().expect("the metadata directory is online");
         let seed = seeds.remove(0);
         let _ = others.send(BootHandoff { seeds, registration: registration.clone() });
         start_core(parts, disk, CoreStart { seed, registration, member: Some(member), deleted, network })
@@ -110,7 +106,7 @@ pub(super) async fn further(
 ) -> Result<(), String> {
     let report = parts.report.clone();
     let result = async {
-        let disk = open_disk(&parts.shared).await?;
+        let disk = open_disk(&parts.shared, parts.shared.log_dirs.of_core(parts.id)).await?;
         start_core(
             parts,
             disk,
@@ -141,7 +137,10 @@ async fn report_and_serve(
 fn startup_error(shared: &BrokerContext, error: StartupError) -> StartError {
     match error {
         StartupError::Cluster(error) => StartError::precondition(error.to_string()),
-        StartupError::Boot(BootError::Recovery(refused)) => recovery_error(shared, refused),
+        StartupError::Boot(BootError::Recovery(refused)) => {
+            recovery_error(shared, &shared.log_dirs[0], refused)
+        }
+        StartupError::Boot(BootError::LogDir { path, error }) => extra_dir_error(&path, &error),
         error => StartError::failed(error.to_string()),
     }
 }
@@ -150,35 +149,41 @@ fn cannot_listen(core: CoreId, error: std::io::Error) -> StartError {
     StartError::failed(format!("core {} cannot listen: {error}", core.0))
 }
 
-async fn open_disk(shared: &BrokerContext) -> Result<RingDisk, StartError> {
+async fn open_disk(shared: &BrokerContext, dir: &LogDir) -> Result<RingDisk, StartError> {
     let settings = DiskSettings {
         files_max: shared.descriptors.files_per_core,
         beside_bytes_max: shared.setup.sizes.requests_bytes_max,
         ..DiskSettings::default()
     };
-    RingDisk::open(shared.data.clone(), settings).await.map_err(|e| {
-        StartError::failed(format!("cannot open the data directory {}: {e}", shared.data.display()))
-    })
+    RingDisk::open(&dir.path, settings)
+        .await
+        .map_err(|e| StartError::failed(format!("cannot open the data directory {}: {e}", dir.path)))
+}
+
+fn extra_dir_error(path: &str, error: &dyn std::error::Error) -> StartError {
+    StartError::precondition(format!(
+        "cannot recover the log directory {path}: {error}. To start without its replicas, remove it from log.dirs"
+    ))
 }
 
 /// Converts a recovery failure to an error for the operator.
-fn recovery_error(shared: &BrokerContext, error: RecoveryError) -> StartError {
+fn recovery_error(shared: &BrokerContext, dir: &LogDir, error: RecoveryError) -> StartError {
     match error {
-        RecoveryError::Disk(e) => disk_full_error(shared, &e)
+        RecoveryError::Disk(e) => disk_full_error(shared, dir, &e)
             .unwrap_or_else(|| StartError::failed(format!("journal recovery failed: {e}"))),
         refused => StartError::precondition(format!("cannot recover the data directory: {refused}")),
     }
 }
 
 /// Returns an error with recovery instructions if the disk is full.
-fn disk_full_error(shared: &BrokerContext, error: &DiskError) -> Option<StartError> {
+fn disk_full_error(shared: &BrokerContext, dir: &LogDir, error: &DiskError) -> Option<StartError> {
     let journals = shared.setup.sizes.journal_bytes * shared.setup.sizes.journal_files as u64;
     (error.fault == DiskFault::NoSpace).then(|| {
         StartError::failed(format!(
             "the disk of {} is full ({error}): free up to {} MiB outside the data directory and restart the broker; \
              no acknowledged data is lost",
-            shared.data.display(),
-            (journals * u64::from(shared.setup.cores)) >> 20,
+            dir.path,
+            (journals * u64::from(dir.cores)) >> 20,
         ))
     })
 }
@@ -213,10 +218,12 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
         admission.limit(connection_limits(settings, descriptors));
     });
     let args = CoreArgs { runtime: CoreRuntime, disk, member, apply };
+    let dir = shared.log_dirs.of_core(parts.id);
     let core = open_core(&shared.setup, args, seed).await.map_err(|error| match error {
-        CoreError::Recovery(refused) => recovery_error(&shared, refused),
+        error if dir.id != METADATA_DIRECTORY => extra_dir_error(&dir.path, &error),
+        CoreError::Recovery(refused) => recovery_error(&shared, dir, refused),
         CoreError::Journal { error: ref disk_error, .. } => {
-            disk_full_error(&shared, disk_error).unwrap_or_else(|| StartError::failed(error.to_string()))
+            disk_full_error(&shared, dir, disk_error).unwrap_or_else(|| StartError::failed(error.to_string()))
         }
         error => StartError::failed(error.to_string()),
     })?;
@@ -250,9 +257,8 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
     let started = start_cores(cores, &shared.setup, cluster, deleted, &shared.first_users, stopped).await;
     let engine_tasks = started.map_err(|error| startup_error(&shared, error))?.remove(0);
     let mut server_tasks = vec![spawn(net.clone().run_sweep())];
-    if shared.config.admin.is_some() {
-        server_tasks.push(spawn(publish(core.clone(), net.clone(), shared.board.clone())));
-    }
+    let (has_admin, counted) = (shared.config.admin.is_some(), net.clone());
+    server_tasks.extend(start_core_tasks(&core, &shared.board, has_admin, move || counted.connections()));
     let mut doors = Vec::new();
     for (listener, door) in parts.doors.clients.into_iter().enumerate() {
         let (handler, encryption) = (Handler::new(core.clone()), shared.keys.listeners[listener].clone());
@@ -277,43 +283,6 @@ pub(super) fn connection_limits(
             .map(|listener| settings.connections_per_listener.get(&listener.name))
             .collect(),
         descriptors: descriptors.connections,
-    }
-}
-
-async fn publish(core: Rc<Core>, net: Rc<Net>, board: Arc<AdminState>) {
-    let mut times = LagTimestampCache::default();
-    let (mut question, mut answered) = (None, 0);
-    loop {
-        let word = board.clock_word(&core);
-        if word.is_some() {
-            core.shard.clock().accept_clock(clock::now());
-        }
-        board.publish(&core, net.connections());
-        if let Some(word) = word {
-            board.heed_clock_word(&core, word);
-        }
-        if let Some(question) = question {
-            let (image, own) = (core.catalog().image().clone(), core.node.id);
-            let cluster = core.metadata.quorum_members().map(|(leader, voters)| ClusterView {
-                image,
-                own,
-                leader,
-                voters,
-            });
-            let answer = ScrapeResponse {
-                lag: core.groups.group_lag(&mut times).await,
-                logs: core.topic_logs().await,
-                cluster,
-            };
-            board.answer(&core, question, answer);
-            answered = question;
-            sleep(SCRAPE_PAUSE).await;
-        }
-        question = match select(pin!(board.next_question(&core, answered)), pin!(sleep(PUBLISH_EVERY))).await
-        {
-            Either::Left((question, _)) => Some(question),
-            Either::Right(_) => None,
-        };
     }
 }
 

@@ -1,8 +1,6 @@
-//! Chooses the number of shards and the CPU of each.
+//! Chooses the number of shards in each log directory.
 
 use std::path::Path;
-
-use store::runtime::Cpu;
 
 use super::error::StartError;
 use crate::config::Config;
@@ -16,47 +14,76 @@ const AUTO_SHARD_BYTES: u64 = 128 * MIB;
 /// The memory per shard at which the smallest default pool, 4 MiB, fits into that quarter.
 const SHARD_BYTES_MIN: u64 = 16 * MIB;
 
-/// Returns the CPU of each shard. `cpus` are those that `server.cores` selects.
+/// The highest value of `server.shards`.
+const SHARDS_MAX: usize = 1024;
+
+/// Returns the shard count of each directory, at least 1. The first directory holds the metadata, and needs only one
+/// shard if it holds nothing else.
 ///
 /// # Errors
-/// If `server.shards` does not fit into the memory limit.
-pub(super) fn place(
+/// If the shards do not fit into the memory limit.
+pub(super) fn count(
     config: &Config,
-    cpus: &[Cpu],
+    cpus: usize,
     memory_limit: u64,
-    data: &Path,
-) -> Result<Vec<Cpu>, StartError> {
+    dirs: &[&Path],
+    is_metadata_only: bool,
+) -> Result<Vec<usize>, StartError> {
     let shards_max = (memory_limit / SHARD_BYTES_MIN).max(1);
-    let count = match config.shards {
-        0 if config.cores == CpuSelection::Auto => automatic_count(cpus.len(), memory_limit, data),
-        0 => cpus.len(),
-        shards if shards as u64 <= shards_max => shards,
-        shards => {
+    for (setting, wanted) in [("server.shards", config.shards), ("the number of log directories", dirs.len())]
+    {
+        if wanted as u64 > shards_max {
             return Err(StartError::precondition(format!(
-                "server.shards is {shards}, but the memory limit is {} MiB: set it to {shards_max} at most, or give \
+                "{setting} is {wanted}, but the memory limit is {} MiB: set it to {shards_max} at most, or give \
                  the broker more memory",
                 memory_limit / MIB,
             )));
         }
-    };
-    Ok(cpus.iter().copied().cycle().take(count).collect())
+    }
+    let mut counts = vec![1; usize::from(is_metadata_only)];
+    let data_dirs = &dirs[counts.len()..];
+    if config.shards > 0 {
+        counts.extend(divide(config.shards - counts.len(), data_dirs));
+    } else if config.cores == CpuSelection::Auto || dirs.len() > 1 {
+        let (cpus, memory) =
+            (cpus.min(SHARDS_MAX / dirs.len()), memory_limit / data_dirs.len().max(1) as u64);
+        counts.extend(data_dirs.iter().map(|dir| automatic_count(cpus, memory, dir)));
+    } else {
+        counts.extend(data_dirs.iter().map(|_| cpus));
+    }
+    Ok(counts)
+}
+
+/// Divides `total` evenly, unless the directories already have that many shards, in which case no partition has to move.
+fn divide(total: usize, dirs: &[&Path]) -> Vec<usize> {
+    let existing: Vec<usize> = dirs.iter().map(|dir| existing_count(dir)).collect();
+    if existing.iter().sum::<usize>() == total && !existing.contains(&0) {
+        return existing;
+    }
+    (0..dirs.len()).map(|index| total.saturating_sub(index).div_ceil(dirs.len()).max(1)).collect()
+}
+
+fn existing_count(dir: &Path) -> usize {
+    (0..SHARDS_MAX).take_while(|shard| dir.join(format!("cores/{shard}")).is_dir()).count()
 }
 
 /// One shard per CPU, as far as the memory allows. Existing shards are kept, because removing one would move its
 /// partitions to shards that may be at their partition limit, and close its core-direct port.
 fn automatic_count(cpus: usize, memory_limit: u64, data: &Path) -> usize {
     let affordable = usize::try_from(memory_limit / AUTO_SHARD_BYTES).unwrap_or(usize::MAX).clamp(1, cpus);
-    let existing = (0..cpus).take_while(|shard| data.join(format!("cores/{shard}")).is_dir()).count();
+    let existing = existing_count(data).min(cpus);
     let limit = memory_limit / MIB;
     if existing > affordable {
         tracing::warn!(
-            "the data directory has {existing} shards, but the memory limit of {limit} MiB suits {affordable}: give \
-             the broker more memory, or set server.shards={affordable}"
-        );
+        data = %data.display(),
+                   "the data directory has {existing} shards, but its {limit} MiB of the memory limit suit {affordable}: give \
+                    the broker more memory, or lower the count with server.shards"
+               );
     } else if affordable < cpus {
         tracing::info!(
-            "using {affordable} of {cpus} CPUs because the memory limit is {limit} MiB; set server.shards to override"
-        );
+        data = %data.display(),
+                   "using {affordable} of {cpus} CPUs because the memory limit is {limit} MiB per data directory; set server.shards to override"
+               );
     }
     affordable.max(existing)
 }
@@ -65,34 +92,51 @@ fn automatic_count(cpus: usize, memory_limit: u64, data: &Path) -> usize {
 mod tests {
     use super::*;
 
-    fn placed(config: &Config, cpus: usize, memory_mib: u64, existing: usize) -> Result<Vec<Cpu>, String> {
+    fn placed(config: &Config, cpus: usize, memory_mib: u64, existing: usize) -> Result<usize, String> {
         let data = tempfile::tempdir().unwrap();
         for shard in 0..existing {
             std::fs::create_dir_all(data.path().join(format!("cores/{shard}"))).unwrap();
         }
-        let cpus: Vec<Cpu> = (0..cpus).map(Cpu::Pinned).collect();
-        place(config, &cpus, memory_mib * MIB, data.path()).map_err(|error| error.to_string())
+        count(config, cpus, memory_mib * MIB, &[data.path()], false)
+            .map(|counts| counts[0])
+            .map_err(|error| error.to_string())
     }
 
     #[test]
     fn memory_limits_only_the_automatic_count() {
-        let count = |memory_mib| placed(&Config::default(), 63, memory_mib, 0).unwrap().len();
+        let count = |memory_mib| placed(&Config::default(), 63, memory_mib, 0).unwrap();
         assert_eq!([64, 511, 512, 65_536].map(count), [1, 3, 4, 63]);
         let all = Config { cores: CpuSelection::All, ..Config::default() };
-        assert_eq!(placed(&all, 63, 512, 0).unwrap().len(), 63);
+        assert_eq!(placed(&all, 63, 512, 0).unwrap(), 63);
+    }
+
+    #[test]
+    fn every_directory_gets_shards_within_the_memory_limit() {
+        let empty = tempfile::tempdir().unwrap();
+        let counts = |shards, memory_mib: u64, is_metadata_only| {
+            let config = Config { shards, ..Config::default() };
+            count(&config, 4, memory_mib * MIB, &[empty.path(); 3], is_metadata_only).unwrap()
+        };
+        assert_eq!(counts(0, 4096, false), [4, 4, 4]);
+        assert_eq!(counts(0, 4096, true), [1, 4, 4]);
+        assert_eq!(counts(0, 1024, false), [2, 2, 2]);
+        assert_eq!(counts(0, 128, false), [1, 1, 1]);
+        assert_eq!(counts(7, 4096, false), [3, 2, 2]);
+        assert_eq!(counts(7, 4096, true), [1, 3, 3]);
+        assert_eq!(counts(1, 4096, true), [1, 1, 1]);
     }
 
     #[test]
     fn memory_does_not_remove_existing_shards() {
-        let count = |existing| placed(&Config::default(), 15, 512, existing).unwrap().len();
+        let count = |existing| placed(&Config::default(), 15, 512, existing).unwrap();
         assert_eq!([2, 9, 32].map(count), [4, 9, 15]);
     }
 
     #[test]
     fn configured_shards_share_the_cpus_and_must_fit_into_memory() {
         let config = |shards| Config { shards, ..Config::default() };
-        assert_eq!(placed(&config(5), 2, 256, 0).unwrap(), [0, 1, 0, 1, 0].map(Cpu::Pinned));
-        assert_eq!(placed(&config(1), 2, 256, 2).unwrap(), [Cpu::Pinned(0)]);
+        assert_eq!(placed(&config(5), 2, 256, 0).unwrap(), 5);
+        assert_eq!(placed(&config(1), 2, 256, 2).unwrap(), 1);
         assert!(placed(&config(17), 2, 256, 0).unwrap_err().contains("set it to 16 at most"));
     }
 }

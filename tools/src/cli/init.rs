@@ -14,7 +14,7 @@ use super::output::{OutputFormat, print_json};
 /// `ringlog cluster init`
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct InitArgs {
-    /// New or existing data directory of any one broker in the cluster
+    /// New or existing data directory of any one broker in the cluster; with several, the one for its metadata
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
     /// User to add, in kafka-storage syntax: 'SCRAM-SHA-512=[name=admin,password=…]'. If the password is omitted, it is
@@ -33,7 +33,8 @@ pub(super) fn run(args: &InitArgs, look: OutputFormat) -> anyhow::Result<()> {
         ))
     })?;
     let names: Vec<String> = users.keys().map(|key| key.user.clone()).collect();
-    server::leave_first_users(&args.data, users).with_context(|| args.data.display().to_string())?;
+    let data = server::StoredDirs::identify(&args.data)?.metadata;
+    server::leave_first_users(&data, users).with_context(|| data.display().to_string())?;
     match look {
         OutputFormat::Json => print_json([("users", names.into())]),
         OutputFormat::Text => {

@@ -17,7 +17,7 @@ Settings apply in this order, highest precedence first: flags, --set, RINGLOG_*
 environment variables, the --config file. For example, RINGLOG_NUM_PARTITIONS
 sets num.partitions. SIGTERM shuts the broker down gracefully with exit code 0.")]
 pub struct ServeArgs {
-    /// Data directory (sets log.dirs)
+    /// Data directory, or a comma-separated list with one per disk (sets log.dirs)
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Address for client connections; the port defaults to 9092, and 0 picks a free port (sets listeners)
@@ -126,7 +126,7 @@ mod tests {
             "serve --data /d --listen 127.0.0.1:0 --cores 0 --set num.partitions=4 --set log.dirs=/other";
         let args = Line::parse_from(line.split(' ')).args;
         let config = Config::load(&args.sources(Vec::new())).expect("sound settings");
-        assert_eq!(config.broker.data_dir, "/d");
+        assert_eq!(config.broker.log_dirs, ["/d"]);
         assert_eq!(config.broker.listeners[0].port, 0);
         assert_eq!(config.cores, CpuSelection::These(vec![0]));
     }

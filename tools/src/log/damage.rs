@@ -7,13 +7,12 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context;
 use perf::address::admin_address;
 use perf::security::SecurityArgs;
 use serde_json::Value;
 
 use super::checkpoints::Checkpoints;
-use super::files::core_dirs;
+use super::files::{core_dirs, data_dirs};
 use super::lines::LinePrinter;
 use super::verify::Report;
 use super::verify::data_dir::image;
@@ -21,7 +20,7 @@ use super::verify::data_dir::image;
 /// `ringlog log damage`
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct DamageArgs {
-    /// Data directory of a stopped broker
+    /// Data directories of a stopped broker (comma-separated)
     #[arg(required_unless_present = "admin")]
     path: Option<PathBuf>,
     /// Query a running broker at this admin endpoint (`admin.listen`) instead; use https://HOST:PORT for TLS
@@ -43,11 +42,13 @@ pub(super) fn damage<W: Write>(args: &DamageArgs, out: &mut LinePrinter<W>) -> a
     Ok(damages)
 }
 
-fn read<W: Write>(root: &Path, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
-    let cores = core_dirs(root)
-        .with_context(|| format!("{} is not an initialized data directory", root.display()))?;
+fn read<W: Write>(list: &Path, out: &mut LinePrinter<W>) -> anyhow::Result<u64> {
+    let (dirs, mut cores) = (data_dirs(list)?, Vec::new());
+    for (root, _) in &dirs.all {
+        cores.extend(core_dirs(root)?);
+    }
     let mut unread = Report::default();
-    let image = image(root, &mut unread, out)?;
+    let image = image(&dirs.metadata, &mut unread, out)?;
     let mut damages = 0;
     for (_, dir) in cores {
         let checkpoints = Checkpoints::read(&dir)?;

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use server::StoredDirs;
 
 /// The size limit of a file that is read into memory at once.
 const SMALL_FILE_BYTES_MAX: u64 = 1 << 30;
@@ -29,6 +30,24 @@ pub(super) fn read_small(path: &Path) -> anyhow::Result<Vec<u8>> {
     let bytes = fs::metadata(path)?.len();
     anyhow::ensure!(bytes <= SMALL_FILE_BYTES_MAX, "{} is too large to read ({bytes} bytes)", path.display());
     Ok(fs::read(path)?)
+}
+
+/// Identifies a broker's comma-separated data directories, and warns about those that the list omits.
+pub(super) fn data_dirs(list: &Path) -> anyhow::Result<StoredDirs> {
+    let dirs = StoredDirs::identify(list)?;
+    for (dir, id) in &dirs.all {
+        let invalid =
+            |name| format!("{} is not an initialized data directory: cannot read {name}", dir.display());
+        fs::read_dir(dir.join("cores")).with_context(|| invalid("cores/"))?;
+        id.with_context(|| invalid("node.json"))?;
+    }
+    for dir in &dirs.omitted {
+        eprintln!(
+            "warning: skipping the broker's log directory {}; list all of them, separated by commas",
+            dir.display()
+        );
+    }
+    Ok(dirs)
 }
 
 /// The number and directory of each core, in order.

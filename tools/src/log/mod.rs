@@ -76,7 +76,7 @@ pub struct DumpArgs {
 /// `ringlog log verify`
 #[derive(clap::Args, Clone, Debug)]
 pub struct VerifyArgs {
-    /// Data directory of a stopped broker, or the directory of one partition
+    /// Data directories of a stopped broker (comma-separated), or the directory of one partition
     path: PathBuf,
 }
 

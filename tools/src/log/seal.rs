@@ -9,10 +9,12 @@ use anyhow::Context;
 use server::config::{Config, ConfigSources};
 use server::cores::CpuSelection;
 
+use super::files::{core_dirs, data_dirs};
+
 /// `ringlog log seal`
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct SealArgs {
-    /// Data directory of a stopped broker
+    /// Data directories of a stopped broker (comma-separated)
     path: PathBuf,
 }
 
@@ -21,7 +23,10 @@ pub(super) struct SealArgs {
 /// # Errors
 /// If it is no data directory, or is in use, or a disk operation fails.
 pub(super) fn seal(args: &SealArgs) -> anyhow::Result<usize> {
-    let cores = cores_of(&args.path)?;
+    let dirs = data_dirs(&args.path)?;
+    let cores = dirs.all.iter().map(|(dir, _)| cores_of(dir)).sum::<anyhow::Result<usize>>()?;
+    let node =
+        dirs.node.with_context(|| format!("cannot read {}", dirs.metadata.join("node.json").display()))?;
     let flag = |name: &str, value: String| (name.to_owned(), value);
     let flags = vec![
         flag("log.dirs", args.path.to_string_lossy().into_owned()),
@@ -29,32 +34,26 @@ pub(super) fn seal(args: &SealArgs) -> anyhow::Result<usize> {
         // A read-only broker needs no quorum, and deletes nothing under the default retention settings.
         flag("server.read_only", "true".to_owned()),
         flag("journal.backlog_bytes", "0".to_owned()),
-        flag("node.id", node_id(&args.path)?.to_string()),
+        flag("node.id", node.0.to_string()),
     ];
     let mut config = Config::load(&ConfigSources { flags, ..ConfigSources::default() })
         .map_err(server::StartError::from)?;
     // There may be fewer CPUs here than the broker had.
     config.cores = CpuSelection::These(vec![0; cores]);
-    server::start(config)?.stop()?;
+    if dirs.all.len() > 1 {
+        config.shards = cores;
+    }
+    let broker = server::start(config)?;
+    let offline = broker.log_dirs().iter().find(|dir| dir.cores == 0).map(|dir| dir.path.clone());
+    broker.stop()?;
+    if let Some(path) = offline {
+        anyhow::bail!("{path} was not sealed because it cannot be written");
+    }
     Ok(cores)
 }
 
-/// How many cores the broker ran on: as many seal it, so that no partition has to move.
+/// The number of shards in a directory. Sealing uses as many, so that no partition has to move.
 fn cores_of(data: &Path) -> anyhow::Result<usize> {
-    let dir = data.join("cores");
-    let entries = std::fs::read_dir(&dir).with_context(|| {
-        format!("{} is not an initialized data directory: cannot read cores/", data.display())
-    })?;
-    let numbers = entries.filter_map(|e| e.ok()?.file_name().to_str()?.parse::<usize>().ok());
-    numbers
-        .max()
-        .map(|last| last + 1)
-        .with_context(|| format!("{} contains no core directories", dir.display()))
-}
-
-fn node_id(data: &Path) -> anyhow::Result<i64> {
-    let path = data.join("node.json");
-    let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-    let node: serde_json::Value = serde_json::from_str(&text).with_context(|| path.display().to_string())?;
-    node["node_id"].as_i64().with_context(|| format!("{} has no node_id field", path.display()))
+    let last = core_dirs(data)?.pop().map(|(core, _)| usize::from(core) + 1);
+    last.with_context(|| format!("{} contains no core directories", data.join("cores").display()))
 }

@@ -16,4 +16,5 @@ mod process;
 mod recompression;
 mod relaxed;
 mod rig;
+mod several_disks;
 mod stored_before;

@@ -24,7 +24,7 @@ fn bad_listeners_are_refused_with_the_fix() {
         (&[("listener.security.protocol.map", "PLAINTEXT:TLS")], "expected PLAINTEXT"),
         (&[("listeners", "SSL://h:1")], "has no key"),
         (&[("listeners", "SASL_PLAINTEXT://h:1")], "has no mechanism"),
-        (&[("log.dirs", "/a,/b")], "only one data directory"),
+        (&[("log.dirs", ",")], "must name a directory"),
         (&[("num.partition", "4")], "did you mean num.partitions?"),
     ];
     for (settings, reason) in cases {

@@ -178,7 +178,7 @@ fn compaction_is_set_for_all_cores_together() {
 #[test]
 fn what_cannot_be_honoured_is_refused_at_the_start() {
     let cases: &[(&str, &str)] = &[
-        ("log.dirs", "/a,/b"),
+        ("log.dirs", ","),
         ("ssl.engine.factory.class", "org.example.Factory"),
         ("authorizer.class.name", "org.example.Authorizer"),
         ("ssl.enabled.protocols", "TLSv1.1"),
@@ -523,12 +523,12 @@ fn a_running_broker_keeps_unknown_settings_for_whoever_knows_them_but_not_slips(
 #[test]
 fn older_names_stand_for_the_newer_and_lose_to_them() {
     let settings = broker(&[("broker.id", "7"), ("log.dir", "/older")]).unwrap();
-    assert_eq!((settings.node_id.0, settings.data_dir.as_str()), (7, "/older"));
+    assert_eq!((settings.node_id.0, settings.log_dirs[0].as_str()), (7, "/older"));
     let told = described(&settings.describe(), "broker.id");
     assert_eq!((told.value.as_deref(), told.source), (Some("7"), Source::StaticBroker));
     let both = [("broker.id", "7"), ("node.id", "8"), ("log.dir", "/older"), ("log.dirs", "/newer")];
     let settings = broker(&both).unwrap();
-    assert_eq!((settings.node_id.0, settings.data_dir.as_str()), (8, "/newer"));
+    assert_eq!((settings.node_id.0, settings.log_dirs[0].as_str()), (8, "/newer"));
     assert_eq!(broker(&[("broker.id", "-1")]).unwrap().node_id.0, 1);
 }
 

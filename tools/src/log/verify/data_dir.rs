@@ -9,8 +9,8 @@ use engine::io::FileName;
 use engine::journal::{EntryKind, JournalEntry, LogEnd, PerLane};
 use engine::log::names::SegmentFile;
 use engine::log::segments::{Applied, BatchLocation};
-use engine::metadata::Image;
 use engine::metadata::storage::{self, LogFileEnd};
+use engine::metadata::{Image, MoveIntent};
 use engine::partition::PartitionState;
 use engine::shard::{
     CheckpointCoverage, JournalReader, LossPolicy, ReadFrame, RecoveryError, read_extent_blocks,
@@ -23,7 +23,7 @@ use super::partition::{ExpectedSegment, Overlay, verify_segment, verify_small_fi
 use super::swap::swap;
 use crate::log::backlog::SegmentOpener;
 use crate::log::checkpoints::{Checkpoints, journaled_states};
-use crate::log::files::{core_dirs, files, read_small};
+use crate::log::files::{core_dirs, data_dirs, files, read_small};
 use crate::log::lines::LinePrinter;
 
 /// A partition as its checkpoint has it, and as the journal continues it.
@@ -40,13 +40,33 @@ pub(super) struct ReplayedPartition {
     pub(super) swapped: Option<Offset>,
 }
 
-/// Checks a data directory: metadata, checkpoints, journals, then every segment.
-pub(super) fn verify_data_dir<W: Write>(
-    root: &Path,
+/// Checks the metadata, and then each of the comma-separated directories.
+pub(super) fn verify_data_dirs<W: Write>(
+    list: &Path,
     report: &mut Report,
     out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
-    let hosted = hosted(root, report, out)?;
+    let dirs = data_dirs(list)?;
+    let image = image(&dirs.metadata, report, out)?;
+    let intents = MoveIntent::list(&ReadOnlyDisk::new(&dirs.metadata)).now_or_never();
+    let intents = intents.expect("a disk that only reads never waits")?;
+    for (root, id) in &dirs.all {
+        let partitions = image.topics().flat_map(|topic| topic.keyed());
+        let hosted = partitions.filter(|(_, state)| {
+            dirs.node.is_none_or(|node| Some(state.directory_on(node, &intents)) == *id)
+        });
+        verify_data_dir(root, &hosted.map(|(key, _)| key).collect(), report, out)?;
+    }
+    Ok(())
+}
+
+/// Checks the checkpoints, journals and segments of one directory.
+fn verify_data_dir<W: Write>(
+    root: &Path,
+    hosted: &BTreeSet<PartitionKey>,
+    report: &mut Report,
+    out: &mut LinePrinter<W>,
+) -> anyhow::Result<()> {
     let cores = core_dirs(root)?;
     let mut known: BTreeMap<PartitionKey, ReplayedPartition> = BTreeMap::new();
     let mut included = Vec::new();
@@ -61,7 +81,7 @@ pub(super) fn verify_data_dir<W: Write>(
             }
         }
     }
-    for key in &hosted {
+    for key in hosted {
         // Created after the checkpoint: all of it is in the journal, of whichever core.
         known
             .entry(*key)
@@ -107,16 +127,6 @@ impl ReplayedPartition {
         let is_open = !self.broken && !self.ended && !self.state.quarantined;
         is_here && is_open && generation == self.state.generation
     }
-}
-
-/// The partitions that the metadata names.
-fn hosted<W: Write>(
-    root: &Path,
-    report: &mut Report,
-    out: &mut LinePrinter<W>,
-) -> anyhow::Result<BTreeSet<PartitionKey>> {
-    let image = image(root, report, out)?;
-    Ok(image.topics().flat_map(|topic| topic.keyed().map(|(key, _)| key).collect::<Vec<_>>()).collect())
 }
 
 /// The metadata, as far as it can be read.

@@ -28,8 +28,9 @@ pub(super) use report::Report;
 /// What is there cannot be read. Damage is not an error: it is counted.
 pub(super) fn verify<W: Write>(path: &Path, out: &mut LinePrinter<W>) -> anyhow::Result<Report> {
     let mut report = Report::default();
-    if path.join("cores").is_dir() {
-        data_dir::verify_data_dir(path, &mut report, out)?;
+    let is_list = !path.exists() && path.to_string_lossy().contains(',');
+    if is_list || path.join("cores").is_dir() {
+        data_dir::verify_data_dirs(path, &mut report, out)?;
     } else {
         partition::verify_directory(path, &mut report, out)?;
     }

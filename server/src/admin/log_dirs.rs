@@ -1,0 +1,47 @@
+//! Metrics for each log directory.
+
+use std::fmt::Write;
+
+use engine::node::LogDir;
+
+use super::core_metrics::{escaped, family};
+use super::state::CoreReport;
+
+/// A metric's name, type, description and value.
+type DirMetric = (&'static str, &'static str, &'static str, fn(&LogDir, &[CoreReport]) -> u64);
+
+const METRICS: &[DirMetric] = &[
+    ("log_dir_offline", "gauge", "1 if the log directory is missing or cannot be written.", |dir, cores| {
+        u64::from(dir.status.lost_reason().is_some() || cores.iter().any(|core| core.shard.offline != 0))
+    }),
+    ("log_dir_free_bytes", "gauge", "Free space on the log directory's file system.", |_, cores| {
+        cores.iter().map(|core| core.shard.disk_bytes_free).min().unwrap_or(0)
+    }),
+    ("log_dir_partitions", "gauge", "Partition replicas in the log directory.", |_, cores| {
+        cores.iter().map(|core| core.shard.partitions).sum()
+    }),
+];
+
+/// Pairs each directory with the reports of its cores.
+pub(super) fn with_cores<'a>(
+    dirs: &'a [LogDir],
+    mut cores: &'a [CoreReport],
+) -> impl Iterator<Item = (&'a LogDir, &'a [CoreReport])> {
+    dirs.iter().map(move |dir| (dir, cores.split_off(..usize::from(dir.cores)).unwrap_or_default()))
+}
+
+pub(super) fn render(out: &mut String, dirs: &[LogDir], cores: &[CoreReport]) {
+    for (name, kind, doc, value) in METRICS {
+        family(out, name, kind, doc);
+        for (dir, cores) in with_cores(dirs, cores) {
+            let _ =
+                writeln!(out, "ringlog_{name}{{log_dir=\"{}\"}} {}", escaped(&dir.path), value(dir, cores));
+        }
+    }
+    let doc =
+        "Always 1. Names the log directory of each core, so that per-core metrics can be grouped by disk.";
+    family(out, "log_dir_info", "gauge", doc);
+    for (core, dir) in dirs.iter().flat_map(|dir| std::iter::repeat_n(dir, dir.cores.into())).enumerate() {
+        let _ = writeln!(out, "ringlog_log_dir_info{{core=\"{core}\",log_dir=\"{}\"}} 1", escaped(&dir.path));
+    }
+}

@@ -1,0 +1,172 @@
+//! Locks the broker's directories, and then formats the new ones.
+
+use std::path::{Path, PathBuf};
+
+use engine::config::BrokerSettings;
+use engine::node::LogDir;
+use engine::shard::SpaceLimits;
+use store::data_dir::{DataDir, DataDirError};
+use uuid::Uuid;
+
+use super::deadline::{DEADLINE, run_each};
+use super::prepare::prepare;
+use super::roster::{self, KnownDir};
+use super::survey::{SurveyedDir, survey, take_metadata_dir};
+use crate::config::Config;
+use crate::start::error::StartError;
+use crate::start::node_file::{self, DirContents};
+
+/// The directories of a broker, locked until this is dropped.
+#[derive(Debug)]
+pub(in crate::start) struct LockedDirs {
+    metadata: DataDir,
+    /// Whether the metadata directory is a separate `metadata.log.dir`, which hosts no replicas.
+    pub(in crate::start) is_metadata_only: bool,
+    extras: Vec<ExtraDir>,
+    known: Vec<KnownDir>,
+}
+
+/// A directory other than the metadata directory.
+#[derive(Debug)]
+struct ExtraDir {
+    dir: SurveyedDir,
+    /// The lock, or the reason that the directory is offline.
+    lock: Result<DataDir, String>,
+}
+
+impl LockedDirs {
+    /// Locks and checks every directory. Only one that has been used before, and has no metadata, may fail.
+    pub(in crate::start) fn lock(config: &Config) -> Result<LockedDirs, StartError> {
+        let (metadata, others, is_metadata_only) = select(&config.broker)?;
+        let limits = engine::node::space_limits(&config.broker, 1);
+        let metadata = DataDir::lock(&metadata)?;
+        prepare(metadata.path(), limits)?;
+        let known = roster::read(metadata.path());
+        let inputs = others.iter().map(|dir| (dir.clone(), find(&known, dir).cloned())).collect();
+        let read_only = config.read_only;
+        let locks =
+            run_each(inputs, DEADLINE, move |(dir, known)| lock_extra(&dir, known, limits, read_only));
+        let mut extras = Vec::new();
+        for (dir, lock) in others.into_iter().zip(locks) {
+            let lock = lock.unwrap_or_else(|timeout| Ok(Err(timeout)))?;
+            if let (Err(reason), None, None) = (&lock, find(&known, &dir), dir.identity()) {
+                let path = dir.path.display();
+                return Err(StartError::precondition(format!(
+                    "cannot add the log directory {path}: {reason}"
+                )));
+            }
+            extras.push(ExtraDir { dir, lock });
+        }
+        Ok(LockedDirs { metadata, is_metadata_only, extras, known })
+    }
+
+    /// The directories that are online, the metadata directory first.
+    pub(in crate::start) fn online(&self) -> Vec<&Path> {
+        let extras = self.extras.iter().filter_map(|extra| extra.lock.as_ref().ok());
+        std::iter::once(&self.metadata).chain(extras).map(DataDir::path).collect()
+    }
+
+    /// Opens the other directories once the metadata directory has its identity. `shards` has a count for each online
+    /// directory. Also returns whether any of them was not shut down cleanly.
+    pub(in crate::start) fn open_extras(
+        &self,
+        shards: &[usize],
+        read_only: bool,
+    ) -> Result<(Vec<LogDir>, bool), StartError> {
+        let (mut opened, mut known, mut unclean) = (Vec::new(), Vec::new(), false);
+        let mut shards = shards[1..].iter();
+        for ExtraDir { dir, lock } in &self.extras {
+            if let Err(reason) = lock {
+                known.extend(find(&self.known, dir).cloned());
+                opened.push(offline(&dir.path, reason));
+                continue;
+            }
+            let identity = node_file::open_extra(&dir.path, self.metadata.path())?;
+            let (id, cores) = (identity.directory, *shards.next().expect("a count per online directory"));
+            unclean |= identity.unclean;
+            known.push(KnownDir {
+                id,
+                path: dir.configured.clone(),
+                mount_point: roster::mount_point(&dir.path),
+            });
+            opened.push(LogDir::new(id, dir.path.to_string_lossy().into_owned(), cores as u16));
+        }
+        if !read_only && known != self.known {
+            self.replace_roster(&known);
+        }
+        Ok((opened, unclean))
+    }
+
+    fn replace_roster(&self, known: &[KnownDir]) {
+        for gone in self.known.iter().filter(|old| known.iter().all(|new| new.id != old.id)) {
+            tracing::warn!(
+                "the log directory {} was emptied, replaced or removed from log.dirs: any replicas that it held are \
+                 offline until they are copied from other brokers",
+                gone.path.display()
+            );
+        }
+        if let Err(error) = roster::write(self.metadata.path(), known) {
+            tracing::warn!(%error, "failed to record the log directories; the next start may not detect an unmounted disk");
+        }
+    }
+}
+
+/// Returns the metadata directory, the other directories, and whether the former is missing from `log.dirs`.
+fn select(settings: &BrokerSettings) -> Result<(PathBuf, Vec<SurveyedDir>, bool), StartError> {
+    let mut dirs = survey(&settings.log_dirs)?;
+    let (mut preferred, mut is_separate) = (0, false);
+    if let Some(wanted) = survey(settings.metadata_dir.as_slice())?.pop() {
+        if let Some(actual) = dirs.iter().find(|dir| dir.has_metadata() && dir.path != wanted.path) {
+            tracing::warn!(
+                "metadata.log.dir is ignored because the metadata is already in {}",
+                actual.path.display()
+            );
+        } else if let Some(at) = dirs.iter().position(|dir| dir.path == wanted.path) {
+            preferred = at;
+        } else {
+            dirs.insert(0, wanted);
+            is_separate = true;
+        }
+    }
+    let metadata = take_metadata_dir(&mut dirs, preferred)?;
+    if !settings.roles.is_broker() {
+        return Ok((metadata.path, Vec::new(), false));
+    }
+    Ok((metadata.path, dirs, is_separate))
+}
+
+fn find<'a>(known: &'a [KnownDir], dir: &SurveyedDir) -> Option<&'a KnownDir> {
+    known.iter().find(|known| known.path == dir.configured)
+}
+
+/// The outer error stops the broker, and the inner one only takes the directory offline.
+fn lock_extra(
+    dir: &SurveyedDir,
+    known: Option<KnownDir>,
+    limits: SpaceLimits,
+    read_only: bool,
+) -> Result<Result<DataDir, String>, StartError> {
+    Ok(match (&dir.contents, known) {
+        (DirContents::Unreadable(reason), _) => Err(reason.clone()),
+        (DirContents::Empty, Some(known)) if known.is_unmounted(&dir.path) => {
+            Err(format!("no disk is mounted at {}", known.mount_point.display()))
+        }
+        (DirContents::Empty, _) if read_only => Err("it is empty, and server.read_only is set".to_owned()),
+        _ => match DataDir::lock(&dir.path) {
+            Ok(lock) => prepare(&dir.path, limits).map(|()| lock).map_err(|error| error.to_string()),
+            Err(DataDirError::Io { source, .. }) => Err(source.to_string()),
+            Err(held) => return Err(held.into()),
+        },
+    })
+}
+
+fn offline(path: &Path, reason: &str) -> LogDir {
+    let dir = LogDir::new(Uuid::new_v4(), path.to_string_lossy().into_owned(), 0);
+    let message = format!(
+        "the log directory {} is offline ({reason}): repair it or remove it from log.dirs, then restart the broker",
+        dir.path
+    );
+    tracing::error!("{message}");
+    dir.status.mark_lost(message);
+    dir
+}

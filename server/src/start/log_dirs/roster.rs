@@ -1,0 +1,46 @@
+//! `log-dirs.json` in the metadata directory: the other directories of the previous start.
+//!
+//! It distinguishes a failed disk from a mistyped new one, and an unmounted disk from a replaced one. Data safety does
+//! not depend on it, so a corrupt file is ignored.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::start::node_file;
+
+const FILE: &str = "log-dirs.json";
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct KnownDir {
+    pub(super) id: Uuid,
+    pub(super) path: PathBuf,
+    pub(super) mount_point: PathBuf,
+}
+
+impl KnownDir {
+    /// Whether `path` has fallen back to the file system that contains this directory's former mount point.
+    pub(super) fn is_unmounted(&self, path: &Path) -> bool {
+        let current = mount_point(path);
+        current != self.mount_point && self.mount_point.starts_with(current)
+    }
+}
+
+pub(super) fn read(metadata_dir: &Path) -> Vec<KnownDir> {
+    serde_json::from_slice(&fs::read(metadata_dir.join(FILE)).unwrap_or_default()).unwrap_or_default()
+}
+
+pub(super) fn write(metadata_dir: &Path, dirs: &[KnownDir]) -> io::Result<()> {
+    node_file::replace(&metadata_dir.join(FILE), &serde_json::to_vec_pretty(dirs)?)
+}
+
+/// The root of the file system that holds `path`, or would hold it once it is created.
+pub(super) fn mount_point(path: &Path) -> PathBuf {
+    let mut existing =
+        path.ancestors().filter_map(|dir| Some((dir, fs::metadata(dir).ok()?.dev()))).peekable();
+    let device = existing.peek().map(|(_, device)| *device);
+    existing.take_while(|(_, other)| Some(*other) == device).last().map_or(path, |(dir, _)| dir).to_owned()
+}

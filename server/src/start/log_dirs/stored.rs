@@ -1,0 +1,52 @@
+//! Identifies the directories that are passed to an offline command.
+
+use std::path::{Path, PathBuf};
+
+use engine::base::NodeId;
+use engine::metadata::METADATA_DIRECTORY;
+use uuid::Uuid;
+
+use super::roster;
+use super::survey::{survey, take_metadata_dir};
+use crate::start::error::StartError;
+
+/// The log directories of a stopped broker.
+#[derive(Debug)]
+pub struct StoredDirs {
+    /// The broker's ID, unless the metadata directory is new or its identity is unreadable.
+    pub node: Option<NodeId>,
+    /// The directory that holds the metadata, or would hold it for a new broker.
+    pub metadata: PathBuf,
+    /// Every listed directory with its ID in the metadata, if it has one. The metadata directory is first.
+    pub all: Vec<(PathBuf, Option<Uuid>)>,
+    /// The last known paths of the broker's directories that were not listed.
+    pub omitted: Vec<PathBuf>,
+}
+
+impl StoredDirs {
+    /// Identifies a directory, or a comma-separated list of them, without modifying anything.
+    ///
+    /// # Errors
+    /// The directories do not belong together, or their metadata directory is not among them.
+    pub fn identify(list: &Path) -> Result<StoredDirs, StartError> {
+        let items = list.to_str().filter(|_| !list.exists()).unwrap_or_default().split(',').map(str::trim);
+        let mut paths: Vec<&Path> = items.filter(|item| !item.is_empty()).map(Path::new).collect();
+        if paths.is_empty() {
+            paths.push(list);
+        }
+        let mut others = survey(&paths)?;
+        let first = take_metadata_dir(&mut others, 0)?;
+        let node = first.identity().map(|identity| identity.node);
+        // The output of a command names a single directory as the user wrote it.
+        let metadata = if others.is_empty() { paths[0].to_owned() } else { first.path };
+        let mut all = vec![(metadata.clone(), Some(METADATA_DIRECTORY))];
+        all.extend(
+            others.iter().map(|dir| (dir.path.clone(), dir.identity().map(|identity| identity.directory))),
+        );
+        let omitted = roster::read(&metadata)
+            .into_iter()
+            .filter(|known| all.iter().all(|(_, id)| *id != Some(known.id)));
+        let omitted = omitted.map(|known| known.path).collect();
+        Ok(StoredDirs { node, metadata, all, omitted })
+    }
+}

@@ -1,0 +1,98 @@
+//! A broker with two log directories.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use wire::ErrorCode;
+
+use crate::harness::{Want, batch, directory, until, values};
+use crate::process::Process;
+
+const PARTITIONS: i32 = 4;
+
+fn list(dirs: &[&Path]) -> PathBuf {
+    dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",").into()
+}
+
+fn start(dirs: &[&Path]) -> Process {
+    Process::start(&list(dirs), "0", &["memory.pool_bytes=33554432", "journal.first_file_bytes=4194304"])
+}
+
+/// Produces one record to each partition, and returns the partitions that acknowledged it.
+fn produce(broker: &Process, topic: &str) -> Vec<i32> {
+    let (mut client, record) = (broker.client(), batch(&[b"record"]));
+    (0..PARTITIONS).filter(|&index| client.produce(topic, index, -1, &record).0 == ErrorCode::None).collect()
+}
+
+fn create_and_produce(broker: &Process, topic: &str) {
+    assert_eq!(broker.client().create_topic(topic, PARTITIONS, &[]), ErrorCode::None);
+    assert_eq!(produce(broker, topic), [0, 1, 2, 3]);
+}
+
+fn record_counts(broker: &Process, topic: &str) -> Vec<usize> {
+    let mut client = broker.client();
+    (0..PARTITIONS).map(|index| values(&client.fetch(topic, index, 0, Want::default()).2).len()).collect()
+}
+
+fn log_tool(command: &str, dirs: &[&Path]) -> Option<i32> {
+    let mut tool = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    tool.args(["log", command]).arg(list(dirs)).status().expect("the command runs").code()
+}
+
+#[test]
+fn an_added_directory_takes_new_partitions_and_survives_a_crash_and_reordering() {
+    let root = directory();
+    let (a, b) = (root.path().join("a"), root.path().join("b"));
+    let broker = start(&[&a]);
+    create_and_produce(&broker, "old");
+    broker.kill();
+
+    let broker = start(&[&b, &a]);
+    create_and_produce(&broker, "new");
+    until("replicas in the new directory", || broker.metric_of_cores("ringlog_log_dir_partitions")[1] >= 2);
+    broker.kill();
+    for command in ["verify", "seal", "damage", "verify"] {
+        assert_eq!(log_tool(command, &[&b, &a]), Some(0), "{command}");
+    }
+
+    let broker = start(&[&a, &b]);
+    assert_eq!([record_counts(&broker, "old"), record_counts(&broker, "new")], [[1; 4]; 2]);
+    broker.stop();
+    for slot in 0..2 {
+        fs::write(b.join(format!("cores/0/checkpoint-{slot}")), [0x55; 4096]).expect("overwritten");
+    }
+    assert_eq!(log_tool("verify", &[&a, &b]), Some(5));
+}
+
+#[test]
+fn only_the_partitions_of_a_lost_directory_are_offline_until_it_returns() {
+    let root = directory();
+    let [a, b, away] = ["a", "b", "away"].map(|name| root.path().join(name));
+    let broker = start(&[&a, &b]);
+    create_and_produce(&broker, "t");
+    fs::rename(&b, &away).expect("renamed");
+    until("one offline core", || broker.metric_of_cores("ringlog_offline") == [0, 1]);
+    let online = produce(&broker, "t");
+    assert_eq!(online.len(), 2);
+    assert!(broker.text("/health").starts_with("ok\nwarning: "));
+    broker.kill();
+
+    fs::write(&b, "not a directory").expect("written");
+    let broker = start(&[&a, &b]);
+    assert_eq!(broker.metric_of_cores("ringlog_log_dir_offline"), [0, 1]);
+    assert_eq!(produce(&broker, "t"), online);
+    create_and_produce(&broker, "meanwhile");
+    broker.stop();
+
+    fs::remove_file(&b).expect("removed");
+    let broker = start(&[&a, &b]);
+    assert_eq!(produce(&broker, "t"), online, "an empty replacement must not serve the lost replicas");
+    broker.stop();
+
+    let broker = start(&[&a, &b, &away]);
+    let expected: Vec<usize> =
+        (0..PARTITIONS).map(|index| if online.contains(&index) { 4 } else { 1 }).collect();
+    until("all acknowledged records", || record_counts(&broker, "t") == expected);
+    assert_eq!(produce(&broker, "t"), [0, 1, 2, 3]);
+}
