@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -28,21 +29,39 @@ def _disk(directory: str) -> str:
 
 
 @contextlib.contextmanager
-def disk_cap(directory: str, direction: Literal["read", "write"], mb_per_s: float) -> Iterator[Callable[[int], object]]:
+def disk_cap(directories: str, direction: Literal["read", "write"], mb_per_s: float) -> Iterator[Callable[[int], object]]:
     """Yields a function that puts a process under the cap. The process must exit before this context does.
 
+    `directories` is a comma-separated list. Each of their disks has a cap of its own.
     With cgroup v1, the cap misses the kernel's background writeback, so it suits only durable topics.
     """
     parent = hierarchy()
     if parent is None:
         raise RuntimeError(REQUIREMENT)
-    disk, rate = _disk(directory), int(mb_per_s * 1e6)
+    disks, rate = {_disk(directory) for directory in directories.split(",")}, int(mb_per_s * 1e6)
     group = Path(tempfile.mkdtemp(prefix="ringlog-", dir=parent))
     try:
-        if parent == ROOT:
-            (group / "io.max").write_text(f"{disk} {direction[0]}bps={rate}")
-        else:
-            (group / f"blkio.throttle.{direction}_bps_device").write_text(f"{disk} {rate}")
+        for disk in disks:
+            if parent == ROOT:
+                (group / "io.max").write_text(f"{disk} {direction[0]}bps={rate}")
+            else:
+                (group / f"blkio.throttle.{direction}_bps_device").write_text(f"{disk} {rate}")
         yield lambda pid: (group / "cgroup.procs").write_text(str(pid))
     finally:
         group.rmdir()
+
+
+@contextlib.contextmanager
+def loop_disk(mount_point: str, size_bytes: int) -> Iterator[str]:
+    """Mounts a new ext4 file system on a loop device, which can be capped on its own. Its image is next to the mount point."""
+    image = f"{mount_point}.img"
+    os.mkdir(mount_point)
+    with open(image, "xb") as file:
+        file.truncate(size_bytes)
+    subprocess.run(["mkfs.ext4", "-q", "-b", "4096", image], check=True)
+    device = subprocess.check_output(["losetup", "--find", "--show", "--direct-io=on", image], text=True).strip()
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(subprocess.run, ["losetup", "--detach", device], check=True)
+        subprocess.run(["mount", "-o", "noinit_itable", device, mount_point], check=True)
+        cleanup.callback(subprocess.run, ["umount", mount_point], check=True)
+        yield mount_point

@@ -208,7 +208,7 @@ class Broker:
 
     def __init__(self, binary, data, *arguments):
         command = [binary, "serve", "--data", data, "--listen", "127.0.0.1:0", *arguments]
-        self.log_path = data.rstrip("/") + ".log"
+        self.log_path = data.split(",")[0].rstrip("/") + ".log"
         with open(self.log_path, "ab") as log:
             began = time.monotonic()
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, text=True)

@@ -44,6 +44,13 @@ pub fn data() -> PathBuf {
     if is_lab() { Path::new(LAB).join("data") } else { user().join("data") }
 }
 
+/// Splits a comma-separated `--data` value into its directories, at least one.
+pub fn split(list: &Path) -> Vec<&Path> {
+    let items = list.to_str().unwrap_or_default().split(',').map(str::trim);
+    let dirs: Vec<&Path> = items.filter(|dir| !dir.is_empty()).map(Path::new).collect();
+    if dirs.is_empty() { vec![list] } else { dirs }
+}
+
 /// Where noise floors are kept.
 pub fn noise() -> PathBuf {
     user().join("noise")

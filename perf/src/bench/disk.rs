@@ -56,23 +56,26 @@ fn gib(bytes: u64) -> f64 {
 
 /// Checks that the existing directory `dir` is on a disk with space for `needed` bytes.
 pub fn check(dir: &Path, needed: u64) -> anyhow::Result<()> {
-    SpaceGuard { dir, reserve: MARGIN_BYTES }.require(needed).map(drop)
+    SpaceGuard { dirs: vec![dir], reserve: MARGIN_BYTES }.require(needed).map(drop)
 }
 
-/// The free space that must remain in a directory.
-#[derive(Clone, Copy, Debug)]
+/// The free space that must remain in each data directory.
+#[derive(Clone, Debug)]
 pub(super) struct SpaceGuard<'a> {
-    dir: &'a Path,
+    dirs: Vec<&'a Path>,
     reserve: u64,
 }
 
 impl SpaceGuard<'_> {
     pub(super) fn of(args: &BenchArgs) -> SpaceGuard<'_> {
-        SpaceGuard { dir: &args.data, reserve: args.min_free.map_or(MARGIN_BYTES, |bytes| bytes.0) }
+        SpaceGuard {
+            dirs: crate::default_dirs::split(&args.data),
+            reserve: args.min_free.map_or(MARGIN_BYTES, |bytes| bytes.0),
+        }
     }
 
     /// Refuses a `--preload` or `--bytes` that does not fit, and warns if a fixed rate is likely to fill the disk.
-    pub(super) fn admit(self, args: &BenchArgs, settled: &ResolvedLoad) -> anyhow::Result<()> {
+    pub(super) fn admit(&self, args: &BenchArgs, settled: &ResolvedLoad) -> anyhow::Result<()> {
         let plan = &settled.plan;
         if limits_retention(plan, &args.set) {
             return self.require(0).map(drop);
@@ -97,32 +100,41 @@ impl SpaceGuard<'_> {
     }
 
     /// The reason to stop the run, if free space has fallen below the reserve.
-    pub(super) fn shortage(self) -> Option<io::Error> {
-        self.free().ok().filter(|free| *free < self.reserve)?;
+    pub(super) fn shortage(&self) -> Option<io::Error> {
+        let dir = self.dirs.iter().find(|dir| free_bytes(dir).is_ok_and(|free| free < self.reserve))?;
         let message = format!(
             "the run stopped early because {} has less than {} free (--min-free); use --topic-config \
              retention.bytes=N, a shorter --duration, or another disk with --data",
-            self.dir.display(),
+            dir.display(),
             units::bytes(self.reserve)
         );
         Some(io::Error::new(io::ErrorKind::StorageFull, message))
     }
 
-    /// Returns the bytes that are available beyond `needed` and the reserve.
-    fn require(self, needed: u64) -> anyhow::Result<u64> {
-        let (dir, reserve) = (self.dir.to_path_buf(), self.reserve);
-        if MEMORY_FILE_SYSTEMS.contains(&(statfs(&dir)?.f_type as u64)) {
-            return Err(DiskCheckError::InMemory { dir }.into());
+    /// Returns the bytes that are available beyond `needed` and the reserve, if the directories fill evenly.
+    fn require(&self, needed: u64) -> anyhow::Result<u64> {
+        let (count, reserve) = (self.dirs.len() as u64, self.reserve);
+        let (needed, mut spare_min) = (needed.div_ceil(count), u64::MAX);
+        for dir in self.dirs.iter().map(|dir| dir.to_path_buf()) {
+            if MEMORY_FILE_SYSTEMS.contains(&(statfs(&dir)?.f_type as u64)) {
+                return Err(DiskCheckError::InMemory { dir }.into());
+            }
+            let free = free_bytes(&dir)?;
+            let spare = free.checked_sub(needed.saturating_add(reserve));
+            spare_min = spare_min.min(spare.ok_or(DiskCheckError::InsufficientSpace {
+                dir,
+                needed,
+                free,
+                reserve,
+            })?);
         }
-        let free = self.free()?;
-        let spare = free.checked_sub(needed.saturating_add(reserve));
-        Ok(spare.ok_or(DiskCheckError::InsufficientSpace { dir, needed, free, reserve })?)
+        Ok(spare_min.saturating_mul(count))
     }
+}
 
-    fn free(self) -> io::Result<u64> {
-        let stat = statvfs(self.dir)?;
-        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
-    }
+fn free_bytes(dir: &Path) -> io::Result<u64> {
+    let stat = statvfs(dir)?;
+    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 /// Whether topic or broker settings may delete records during the run.
@@ -145,7 +157,9 @@ mod tests {
         let knobs = workload::parse(flags).unwrap();
         let settled = resolve::settle(&knobs, &Default::default(), String::new());
         let args = BenchArgs { knobs, ..BenchArgs::default() };
-        SpaceGuard { dir: Path::new(env!("CARGO_MANIFEST_DIR")), reserve: 0 }.admit(&args, &settled).is_ok()
+        SpaceGuard { dirs: vec![Path::new(env!("CARGO_MANIFEST_DIR"))], reserve: 0 }
+            .admit(&args, &settled)
+            .is_ok()
     }
 
     #[test]

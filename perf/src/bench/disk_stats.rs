@@ -1,6 +1,7 @@
 //! The disk while the load runs: the kernel's counters, looked at when the window begins, once an interval, and when it
 //! ends.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -16,10 +17,10 @@ const SECTOR_BYTES: u64 = 512;
 /// A look that comes this long before an interval is over closes it all the same: looks come four times a second.
 const EARLY: Duration = Duration::from_millis(120);
 
-/// A disk that is watched, and the processes whose bytes are told apart.
+/// The monitored disks, reported as one device, and the processes whose I/O is counted separately.
 #[derive(Debug, Clone)]
 pub(super) struct MonitoredDisk {
-    stat: PathBuf,
+    stats: Vec<PathBuf>,
     name: String,
     pids: Vec<u32>,
 }
@@ -93,12 +94,13 @@ impl DiskCounters {
 }
 
 impl MonitoredDisk {
-    /// The disk below `data`, if it has one that counts, beside processes, if there are any.
+    /// The disks of the comma-separated directories. `None` without processes, or if no directory is on a block device.
     pub(super) fn below(data: &Path, pids: Vec<u32>) -> Option<MonitoredDisk> {
-        let block = machine::block_dir(data)?;
-        let name = block.file_name()?.to_string_lossy().into_owned();
-        let stat = block.join("stat");
-        (stat.is_file() && !pids.is_empty()).then_some(MonitoredDisk { stat, name, pids })
+        let blocks = crate::default_dirs::split(data).into_iter().filter_map(machine::block_dir);
+        let blocks: BTreeSet<PathBuf> = blocks.filter(|block| block.join("stat").is_file()).collect();
+        let names: Vec<_> = blocks.iter().filter_map(|block| block.file_name()?.to_str()).collect();
+        let stats = blocks.iter().map(|block| block.join("stat")).collect();
+        (!blocks.is_empty() && !pids.is_empty()).then(|| MonitoredDisk { stats, name: names.join("+"), pids })
     }
 
     /// Begins to watch a window of this length.
@@ -109,7 +111,8 @@ impl MonitoredDisk {
     }
 
     fn look(&self) -> Option<DiskSnapshot> {
-        let counters = counters(&std::fs::read_to_string(&self.stat).ok()?)?;
+        let disks = self.stats.iter().map(|stat| counters(&std::fs::read_to_string(stat).ok()?));
+        let counters = combined(&disks.collect::<Option<Vec<_>>>()?);
         let io = |pid: &u32| process_io(&std::fs::read_to_string(format!("/proc/{pid}/io")).ok()?);
         let io = self.pids.iter().map(io);
         let io =
@@ -178,6 +181,23 @@ fn work(start: &Counters, end: &Counters, passed: Duration) -> DiskWork {
     }
 }
 
+/// Sums the counters of several disks. The busy time is their mean, so that it remains a share of the elapsed time.
+fn combined(disks: &[Counters]) -> Counters {
+    let sum = |of: fn(&Counters) -> u64| disks.iter().map(of).sum::<u64>();
+    Counters {
+        reads: sum(|c| c.reads),
+        read_sectors: sum(|c| c.read_sectors),
+        read_ms: sum(|c| c.read_ms),
+        writes: sum(|c| c.writes),
+        written_sectors: sum(|c| c.written_sectors),
+        write_ms: sum(|c| c.write_ms),
+        busy_ms: sum(|c| c.busy_ms) / disks.len() as u64,
+        waited_ms: sum(|c| c.waited_ms),
+        flushes: sum(|c| c.flushes),
+        flush_ms: sum(|c| c.flush_ms),
+    }
+}
+
 /// Kernels before 5.5 do not count flushes.
 fn counters(stat: &str) -> Option<Counters> {
     let fields: Vec<u64> = stat.split_ascii_whitespace().map_while(|field| field.parse().ok()).collect();
@@ -220,6 +240,12 @@ mod tests {
         assert_eq!(counters("1 2 3"), None, "an old kernel's line is not guessed at");
         let old = counters("1 2 3 4 5 6 7 8 9 10 11").expect("a kernel without flushes");
         assert_eq!((old.flushes, old.waited_ms), (0, 11));
+    }
+
+    #[test]
+    fn several_disks_add_their_work_and_average_their_busy_time() {
+        let both = combined(&[BEFORE, AFTER].map(|stat| counters(stat).expect("counters")));
+        assert_eq!((both.writes, both.written_sectors, both.busy_ms), (400, 7296, 290));
     }
 
     #[test]

@@ -80,7 +80,7 @@ impl Measurement<'_> {
                 metrics.record(&progress);
             }
             if !matches!(progress.phase, Phase::Drain | Phase::ReadBack)
-                && let Some(error) = space.and_then(SpaceGuard::shortage)
+                && let Some(error) = space.as_ref().and_then(SpaceGuard::shortage)
             {
                 shortage = Some(error);
                 self.stop.store(true, Ordering::Relaxed);

@@ -28,6 +28,7 @@
 //! | `first_run` | The summary of `ringlog` without arguments |
 //! | `stages` | Per-stage latency from the broker's admin endpoint |
 //! | `backlog` | The journal backlog from the same endpoint |
+//! | `io_backend` | The broker's I/O backend and its fallback warning |
 //! | `broker_events` | Times of segment rolls, checkpoints and other background work |
 //! | `outcome` | Converts measurements into report sections |
 //! | `session` | Broker lifecycle and cleanup across one or more runs |
@@ -61,6 +62,7 @@ mod disk_stats;
 pub mod distributed;
 mod first_run;
 pub mod floors;
+mod io_backend;
 pub mod limit;
 mod live_metrics;
 pub mod load_options;
@@ -232,8 +234,8 @@ pub struct BenchArgs {
     /// Serve live figures for Prometheus at /metrics; a port alone listens on 127.0.0.1
     #[arg(long, value_name = "[HOST:]PORT", value_parser = live_metrics::listen_address, help_heading = "Output")]
     pub metrics_listen: Option<SocketAddr>,
-    /// Directory for the local broker's temporary data; must be on a real disk [default: ~/.local/share/ringlog/data,
-    /// or perf/data in a checkout]
+    /// Directory for the local broker's temporary data, or a comma-separated list with one per disk; must be on a real
+    /// disk [default: ~/.local/share/ringlog/data, or perf/data in a checkout]
     #[arg(long, value_name = "DIR", default_value_os_t = default_dirs::data(), hide_default_value = true, help_heading = "Local broker")]
     pub data: PathBuf,
     /// Keep the local broker's data after the run

@@ -51,7 +51,7 @@ pub fn run(args: &NoiseArgs) -> anyhow::Result<u8> {
         ));
     }
     let mut session = BenchSession::open(&args.bench)?;
-    let mut series = Series::start(&args.bench.data, args.quiet_max)?;
+    let mut series = Series::start(crate::default_dirs::split(&args.bench.data)[0], args.quiet_max)?;
     let (mut counted, mut missed) = (0, 0);
     while counted < args.runs as usize {
         let (document, code) = series.run(&mut session, &args.bench.knobs, &format!(" of {}", args.runs))?;

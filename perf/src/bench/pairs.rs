@@ -79,7 +79,7 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
     // Idempotence is the default only for external brokers, but both sides must run the same load.
     let external = loads.iter().any(|load| !load.brokers.is_empty());
     loads.iter_mut().for_each(|load| load.knobs.prefer_idempotence = external);
-    let hardware_id = machine::fingerprint(&args.bench.data).hardware_id;
+    let hardware_id = machine::fingerprint(crate::default_dirs::split(&args.bench.data)[0]).hardware_id;
     let run_id = calendar::run_id(u64::try_from(clock::wall_ms()).unwrap_or(0), &hardware_id);
     let out = folder::create(args.bench.out.as_deref(), &format!("compare-{run_id}"))?;
     let dirs = ["a", "b"].map(|side| out.join(side));
@@ -93,7 +93,7 @@ pub fn run(args: &CompareArgs, known: BrokerSettingChecks) -> anyhow::Result<u8>
         seconds += (plan.warm_up + plan.duration).as_secs_f64() + AROUND_A_RUN_S;
     }
     announce(&sides, args.pairs, seconds * f64::from(args.pairs));
-    let mut series = Series::start(&args.bench.data, args.quiet_max)?;
+    let mut series = Series::start(crate::default_dirs::split(&args.bench.data)[0], args.quiet_max)?;
     let mut taken = 0;
     for pair in 0..args.pairs {
         // A B B A …: whatever drifts meets both sides alike.

@@ -72,11 +72,13 @@ impl RunFloors {
         let usable = usable_cpus();
         let cores = cores(args, plan, if broker_cpus.is_empty() { &usable } else { broker_cpus });
         let (specs, budget) = (floors::for_load(plan), Budget::around_a_run());
-        std::fs::create_dir_all(&args.data)
-            .with_context(|| format!("cannot create {}", args.data.display()))?;
-        disk::check(&args.data, floors::disk_bytes(&specs, budget, PASSES))?;
-        let session = FloorSession::prepare(&args.data, specs, cores, budget)
-            .with_context(|| format!("cannot prepare direct I/O in {}", args.data.display()))?;
+        let [data] = crate::default_dirs::split(&args.data)[..] else {
+            return Err(UsageError::new("--floors measures one disk: give --data a single directory").into());
+        };
+        std::fs::create_dir_all(data).with_context(|| format!("cannot create {}", data.display()))?;
+        disk::check(data, floors::disk_bytes(&specs, budget, PASSES))?;
+        let session = FloorSession::prepare(data, specs, cores, budget)
+            .with_context(|| format!("cannot prepare direct I/O in {}", data.display()))?;
         let mut session = Box::new(session);
         session.pass(&mut |label| eprintln!("floor   {label}")).context("cannot measure the floors")?;
         let ceiling_mb_per_s = if args.null { None } else { Some(ceiling(plan, cores)?) };

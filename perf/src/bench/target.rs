@@ -1,5 +1,6 @@
 //! The broker under load.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
@@ -10,9 +11,9 @@ use super::broker_events::BrokerEventSampler;
 use super::child::{self, BrokerProcess, all_ready, version_of};
 use super::resolve::ResolvedLoad;
 use super::stages::{self, BrokerMetricsSnapshot};
-use super::{cluster, disk, run_floors};
+use super::{cluster, disk, io_backend, run_floors};
 use crate::admin;
-use crate::default_dirs::create_unique_dir;
+use crate::default_dirs::{self, create_unique_dir};
 use crate::exit::{UsageError, sentence};
 use crate::load::client::{Client, ClientError};
 use crate::load::cpus::usable_cpus;
@@ -40,15 +41,31 @@ pub(super) enum Target {
 #[derive(Debug)]
 pub(super) struct Node {
     broker: BrokerProcess,
-    data: DataDir,
+    data: Vec<DataDir>,
 }
 
-/// The data directory of a broker that the benchmark started.
+/// A data directory of a broker that the benchmark started.
 #[derive(Debug)]
 struct DataDir {
     path: PathBuf,
     /// `None` with `--keep-data`.
     scratch: Option<ScratchDir>,
+}
+
+/// Holds the data that is not kept, so that a later run can remove what a killed run left behind.
+const SCRATCH_DIR: &str = "bench";
+
+impl DataDir {
+    /// Creates a directory in `parent`. It is temporary unless it has a `kept_name`.
+    fn create(parent: &Path, kept_name: Option<&str>, suffix: &str) -> anyhow::Result<DataDir> {
+        let created = match kept_name {
+            Some(name) => create_unique_dir(&parent.join(format!("{name}{suffix}")))
+                .map(|path| DataDir { path, scratch: None }),
+            None => ScratchDir::new(&parent.join(SCRATCH_DIR), &format!("own{suffix}"))
+                .map(|scratch| DataDir { path: scratch.path().to_path_buf(), scratch: Some(scratch) }),
+        };
+        created.with_context(|| format!("cannot create a directory in {}", parent.display()))
+    }
 }
 
 impl Drop for DataDir {
@@ -82,9 +99,10 @@ impl Target {
                     .context("cannot start the null broker")?;
             return Ok(Target::Null(null));
         }
-        // What is not kept lies where it is found if nobody is left to remove it.
-        let ours = args.data.join("bench");
-        scratch::remove_abandoned(&ours);
+        let parents = default_dirs::split(&args.data);
+        for parent in &parents {
+            scratch::remove_abandoned(&parent.join(SCRATCH_DIR));
+        }
         let exe = match &args.broker_binary {
             None => std::env::current_exe().context("cannot locate the ringlog executable")?,
             Some(exe) => exe.clone(),
@@ -103,15 +121,10 @@ impl Target {
         for ((id, cpu), more) in (1..).zip(start_cpus).zip(cluster::settings(*nodes)?) {
             // The first is called as if it were alone.
             let number = if id == 1 { String::new() } else { format!("-{id}") };
-            let data = if args.keep_data {
-                let path = create_unique_dir(&args.data.join(format!("{run_id}{number}")));
-                path.map(|path| DataDir { path, scratch: None })
-            } else {
-                let scratch = ScratchDir::new(&ours, &format!("own{number}"));
-                scratch.map(|scratch| DataDir { path: scratch.path().to_path_buf(), scratch: Some(scratch) })
-            };
-            let data =
-                data.with_context(|| format!("cannot create a directory in {}", args.data.display()))?;
+            let data = parents
+                .iter()
+                .map(|parent| DataDir::create(parent, args.keep_data.then_some(run_id), &number));
+            let data = data.collect::<anyhow::Result<Vec<_>>>()?;
             if id == 1 {
                 disk::SpaceGuard::of(args).admit(args, settled)?;
             }
@@ -122,7 +135,9 @@ impl Target {
             };
             let sets = [&more[..], &args.set[..]].concat();
             let log = folder::claim(out, &format!("broker{number}.log")).map_err(UsageError::because)?;
-            starting.push(BrokerProcess::launch(&exe, &data.path, &cores, &sets, certificate, &log)?);
+            let paths: Vec<&OsStr> = data.iter().map(|dir| dir.path.as_os_str()).collect();
+            let log_dirs = PathBuf::from(paths.join(OsStr::new(",")));
+            starting.push(BrokerProcess::launch(&exe, &log_dirs, &cores, &sets, certificate, &log)?);
             places.push(data);
         }
         let brokers = all_ready(starting)?;
@@ -205,11 +220,15 @@ impl Target {
                     cores.dedup();
                 }
                 let ready = nodes.iter().map(|node| node.broker.ready).max();
+                let io_backend = nodes.iter().find_map(|node| {
+                    io_backend::parse(&admin::get(node.broker.admin.as_deref()?, "/metrics").ok()?)
+                });
                 BrokerFacts {
                     name: name.clone(),
                     pid: self.alone().map(BrokerProcess::pid),
                     cores,
-                    buffers: buffers(nodes),
+                    buffers: buffers(nodes, io_backend.as_deref()),
+                    io_backend,
                     ready_ms: ready.map(|ready| ready.as_secs_f64() * 1e3),
                     ..unknown
                 }
@@ -275,9 +294,10 @@ impl Target {
     }
 }
 
-/// What the brokers said of their buffers when they started.
-fn buffers(nodes: &[Node]) -> BufferMode {
+/// Whether the brokers registered their buffers with io_uring.
+fn buffers(nodes: &[Node], io_backend: Option<&str>) -> BufferMode {
     const UNREGISTERED: &str = "too low to register the I/O buffers";
-    let unregistered = nodes.iter().any(|node| node.broker.said().contains(UNREGISTERED));
+    let unregistered = io_backend == Some(BrokerFacts::EPOLL)
+        || nodes.iter().any(|node| node.broker.said().contains(UNREGISTERED));
     if unregistered { BufferMode::Unregistered } else { BufferMode::Registered }
 }

@@ -24,10 +24,13 @@ pub(super) struct HostSnapshot {
     pub(super) disk: Option<DiskCounters>,
 }
 
-/// Describes this machine and the disk of `data_dir`. A broker serves the result, so that local and remote brokers
+/// Describes this machine and the disks of `data_dir`, a comma-separated list. A broker serves the result, so that local and remote brokers
 /// are described by the same code and have comparable hardware ids.
 pub fn probe_host(data_dir: &Path) -> serde_json::Value {
     // Boot parameters can hold provisioning secrets, and the admin endpoint may be unauthenticated.
-    let machine = MachineFingerprint { kernel_command_line: String::new(), ..machine::fingerprint(data_dir) };
+    let machine = MachineFingerprint {
+        kernel_command_line: String::new(),
+        ..machine::fingerprint(crate::default_dirs::split(data_dir)[0])
+    };
     serde_json::json!(HostSnapshot { machine, disk: DiskCounters::of_this_process(data_dir) })
 }
