@@ -13,6 +13,7 @@ use super::mailbox::message::{CoreMessage, CoreTask, Mailbox};
 use super::mailbox::registry::ComponentRegistry;
 use super::measure::counters::Counters;
 use super::measure::stages::StageClocks;
+use super::measure::topic_traffic::TopicTraffic;
 use super::process::Node;
 use crate::base::{CoreId, Instant, LogRateLimiter, Now, PartitionKey, Signal};
 use crate::io::Runtime;
@@ -29,6 +30,8 @@ pub struct CoreContext<R: Runtime> {
     pub(super) node: Arc<Node>,
     /// Event counters for the metrics.
     pub(super) counters: Rc<Counters>,
+    /// Client traffic by topic.
+    pub(super) traffic: TopicTraffic,
     /// Latency histograms for the stages of a request.
     pub(super) clocks: Rc<StageClocks>,
     /// Outgoing messages to the other cores.
@@ -58,6 +61,7 @@ impl<R: Runtime> CoreContext<R> {
             clocks: Rc::default(),
             mailbox: Mailbox::new(id, node.cores, counters.clone()),
             counters,
+            traffic: TopicTraffic::default(),
             node,
             log_limiter: LogRateLimiter::default(),
             metadata_applied: Signal::new(),

@@ -112,8 +112,20 @@ impl<R: Runtime> Core<R> {
                         keys,
                     ));
                 }
+                Ok(RpcMessage::QueryLag { request_id, queries }) => {
+                    self.runtime.spawn(self.groups.clone().handle_lag_queries(
+                        (from, core),
+                        request_id,
+                        queries,
+                    ));
+                }
+                Ok(RpcMessage::QueryStatus { request_id, query }) => {
+                    self.runtime.spawn(self.status.clone().handle_query((from, core), request_id, query));
+                }
                 Ok(
                     response @ (RpcMessage::VerifyTxnResponse { request_id, .. }
+                    | RpcMessage::LagResults { request_id, .. }
+                    | RpcMessage::StatusReport { request_id, .. }
                     | RpcMessage::WriteMarkersResponse { request_id, .. }),
                 ) => {
                     self.peers.complete_request(request_id, response);

@@ -1,5 +1,7 @@
 //! Fixed limits that are not configurable.
 
+use std::time::Duration;
+
 /// The most in-flight requests per connection. At the limit, the broker stops reading from the connection.
 pub const IN_FLIGHT_REQUESTS_MAX: usize = 256;
 
@@ -50,10 +52,19 @@ pub const GROUP_SERIES_MAX: usize = 5000;
 /// The most bytes of group and topic names in those series. A single group id can be 32 KiB long.
 pub const GROUP_SERIES_BYTES_MAX: usize = 1024 * 1024;
 
-/// The most partitions of one core that are queried for consumer lag at a time.
-pub const LAG_QUERY_PARTITIONS_MAX: usize = 256;
+/// The most committed offsets per core whose lag is computed. Each takes about 200 bytes during a scrape.
+pub const LAG_OFFSETS_MAX: usize = 100_000;
 
-/// The most partitions per scrape for which the timestamp of the first unconsumed record is read from disk. Later
+/// The most partitions in one lag request, which keeps it from delaying replication on the same connection.
+pub const LAG_QUERY_PARTITIONS_MAX: usize = 1024;
+
+/// How long a group coordinator waits for a leader's response to a lag request.
+pub const LAG_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a broker waits for another's status report, which may itself wait for [`LAG_QUERY_TIMEOUT`].
+pub const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The most partitions per lag request for which the timestamp of the first unconsumed record is read from disk. Later
 /// scrapes cover the remaining partitions.
 pub const LAG_COLD_READS_MAX: usize = 16;
 

@@ -2,6 +2,7 @@
 //! not delay requests.
 
 use super::core::Core;
+use super::measure::topic_traffic::ClientTraffic;
 use crate::base::PartitionKey;
 use crate::io::Runtime;
 use crate::shard::LogStats;
@@ -13,6 +14,8 @@ pub struct TopicLogs {
     pub topic: String,
     /// The index and statistics of each partition on this core.
     pub logs: Vec<(i32, LogStats)>,
+    /// The topic's client traffic on this core.
+    pub traffic: ClientTraffic,
 }
 
 impl<R: Runtime> Core<R> {
@@ -30,8 +33,13 @@ impl<R: Runtime> Core<R> {
                     Some((index, self.shard.table().log_stats(key)?))
                 })
                 .collect();
-            if !logs.is_empty() {
-                topics.push(TopicLogs { topic: entry.topic.name.clone(), logs });
+            let traffic = self.context.traffic.get(entry.topic.id);
+            if !logs.is_empty() || traffic.is_some() {
+                topics.push(TopicLogs {
+                    topic: entry.topic.name.clone(),
+                    logs,
+                    traffic: traffic.unwrap_or_default(),
+                });
             }
             self.end_work(work).await;
         }

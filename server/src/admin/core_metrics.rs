@@ -34,8 +34,10 @@ const SHARD: &[ShardMetric] = &[
     ("active_controller_count", "gauge", "1 on core 0 of the active controller, otherwise 0.", |r| {
         u64::from(r.leads_quorum)
     }),
-    ("records_appended", "counter", "Records appended to logs.", |r| r.shard.records),
-    ("log_bytes_in", "counter", "Bytes of record batches appended to logs.", |r| r.shard.bytes_in),
+    ("records_appended", "counter", "Records appended to logs, including replication.", |r| r.shard.records),
+    ("log_bytes_in", "counter", "Bytes of record batches appended to logs, including replication.", |r| {
+        r.shard.bytes_in
+    }),
     ("log_bytes_out", "counter", "Bytes of record batches read for fetches.", |r| r.shard.bytes_out),
     ("log_bytes_read_cold", "counter", "Bytes read for fetches from segment files instead of memory.", |r| {
         r.shard.bytes_read_cold

@@ -1,113 +1,122 @@
-//! Group lag as Prometheus text.
+//! Group lag as Prometheus text. The totals by topic include partitions that the series limit omits.
 
 use std::fmt::Write;
 
-use super::core_metrics::{escaped, family};
 use engine::node::limits::{GROUP_SERIES_BYTES_MAX, GROUP_SERIES_MAX};
-use engine::node::{CommitLag, GroupLag};
+use engine::node::{CommitLag, GroupLag, TopicLag};
 
-/// The families of group lag, at `now_ms` since the epoch.
+use super::core_metrics::{escaped, family};
+
+/// Renders the lag metrics. `now_ms` is the Unix time.
 pub(super) fn render<'a>(out: &mut String, cores: impl Iterator<Item = &'a GroupLag> + Clone, now_ms: i64) {
-    let all = cores.clone().map(|lag| lag.commits.len()).sum::<usize>();
-    let mut commits: Vec<&CommitLag> = cores.clone().flat_map(|lag| &lag.commits).collect();
-    // In one order on every page, so that a limit shows the same ones.
-    commits.sort_unstable_by_key(|c| (&c.group, &c.topic, c.partition));
-    // Each core kept to the limits; so must all of them together.
-    let mut bytes = 0;
-    let fits = |c: &&CommitLag| {
-        bytes += c.group.len() + c.topic.len();
-        bytes <= GROUP_SERIES_BYTES_MAX
-    };
-    commits = commits.into_iter().take(GROUP_SERIES_MAX).take_while(fits).collect();
-    let left_out = cores.map(|lag| lag.omitted).sum::<u64>() + (all - commits.len()) as u64;
-    let labels: Vec<String> = commits.iter().map(|c| labels(c)).collect();
-    family(out, "group_committed_offset", "gauge", "Committed offset of the consumer group.");
-    for (commit, labels) in commits.iter().zip(&labels) {
-        let _ = writeln!(out, "ringlog_group_committed_offset{{{labels}}} {}", commit.committed);
-    }
-    family(out, "group_lag", "gauge", "Consumer lag: records after the group's committed offset.");
-    for (commit, labels) in commits.iter().zip(&labels) {
-        if let Some(lag) = commit.lag {
-            let _ = writeln!(out, "ringlog_group_lag{{{labels}}} {lag}");
-        }
-    }
+    let mut topics: Vec<&TopicLag> = cores.clone().flat_map(|lag| &lag.topics).collect();
+    // A stable order makes every scrape omit the same series.
+    topics.sort_unstable_by_key(|lag| (&lag.group, &lag.topic));
+
+    let all_commits = topics.iter().flat_map(|&lag| lag.commits.iter().map(move |commit| (lag, commit)));
+    let commits: Vec<(String, &CommitLag)> = within_limits(all_commits.clone())
+        .map(|(labels, commit)| (format!("{labels},partition=\"{}\"", commit.partition), commit))
+        .collect();
+    gauge(out, "group_committed_offset", "Committed offset of the consumer group.", &commits, |c| {
+        Some(c.committed)
+    });
+    gauge(out, "group_lag", "Consumer lag: records after the group's committed offset.", &commits, |c| c.lag);
     let doc = "Age of the batch at the group's committed offset. 0 if there is no lag, absent if unknown.";
-    family(out, "group_lag_seconds", "gauge", doc);
-    for (commit, labels) in commits.iter().zip(&labels) {
-        if let Some(seconds) = seconds(commit, now_ms) {
-            let _ = writeln!(out, "ringlog_group_lag_seconds{{{labels}}} {seconds}");
-        }
-    }
+    gauge(out, "group_lag_seconds", doc, &commits, |c| c.age_ms(now_ms).map(seconds));
+
+    let totals: Vec<(String, &TopicLag)> = within_limits(topics.iter().map(|&lag| (lag, lag))).collect();
+    let doc = "Consumer lag over all partitions of the topic, including those beyond the series limit.";
+    gauge(out, "group_topic_lag", doc, &totals, |lag| {
+        (lag.unknown() < lag.commits.len()).then(|| lag.total())
+    });
+    let doc = "Greatest known age of an unread batch in any partition of the topic.";
+    gauge(out, "group_topic_lag_seconds", doc, &totals, |lag| lag.age_ms(now_ms).map(seconds));
+    let doc = "Partitions missing from the group's lag because no in-sync replica could be queried.";
+    gauge(out, "group_lag_unknown_partitions", doc, &totals, |lag| Some(lag.unknown()));
+
+    let left_out = cores.map(|lag| lag.omitted).sum::<u64>() + (all_commits.count() - commits.len()) as u64;
     family(out, "group_series_left_out", "gauge", "Committed offsets omitted because of the series limit.");
     let _ = writeln!(out, "ringlog_group_series_left_out{{}} {left_out}");
 }
 
-fn seconds(commit: &CommitLag, now_ms: i64) -> Option<f64> {
-    match (commit.lag?, commit.first_unread_ms) {
-        (0, _) => Some(0.0),
-        (_, since) => Some(now_ms.saturating_sub(since?).max(0) as f64 / 1000.0),
+/// Takes as many series as the limits allow, and gives each its group and topic labels.
+fn within_limits<'a, T>(
+    series: impl Iterator<Item = (&'a TopicLag, T)>,
+) -> impl Iterator<Item = (String, T)> {
+    let mut bytes = 0;
+    series.take(GROUP_SERIES_MAX).map_while(move |(lag, item)| {
+        bytes += lag.group.len() + lag.topic.len();
+        let labels = format!("group=\"{}\",topic=\"{}\"", escaped(&lag.group), escaped(&lag.topic));
+        (bytes <= GROUP_SERIES_BYTES_MAX).then_some((labels, item))
+    })
+}
+
+fn gauge<T, V: std::fmt::Display>(
+    out: &mut String,
+    name: &str,
+    doc: &str,
+    series: &[(String, T)],
+    value: impl Fn(&T) -> Option<V>,
+) {
+    family(out, name, "gauge", doc);
+    for (labels, item) in series {
+        if let Some(value) = value(item) {
+            let _ = writeln!(out, "ringlog_{name}{{{labels}}} {value}");
+        }
     }
 }
 
-fn labels(commit: &CommitLag) -> String {
-    let (group, topic) = (escaped(&commit.group), escaped(&commit.topic));
-    format!("group=\"{group}\",topic=\"{topic}\",partition=\"{}\"", commit.partition)
+fn seconds(ms: i64) -> f64 {
+    ms as f64 / 1000.0
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn commit(group: &str, lag: Option<i64>, since: Option<i64>) -> CommitLag {
-        CommitLag {
-            group: group.to_owned(),
-            topic: "t".to_owned(),
-            partition: 0,
+    fn page(group: &str, lags: &[(Option<i64>, Option<i64>)], omitted: u64) -> String {
+        let commit = |(partition, &(lag, first_unread_ms))| CommitLag {
+            partition,
             committed: 7,
             lag,
-            first_unread_ms: since,
-        }
-    }
-
-    fn page(commits: Vec<CommitLag>, left_out: u64) -> String {
+            first_unread_ms,
+        };
+        let commits = (0..).zip(lags).map(commit).collect();
+        let topics = vec![TopicLag { group: group.to_owned(), topic: "t".to_owned(), commits }];
         let mut out = String::new();
-        render(&mut out, [&GroupLag { commits, omitted: left_out }].into_iter(), 10_000);
+        render(&mut out, [&GroupLag { topics, omitted }].into_iter(), 10_000);
         out
     }
 
-    #[test]
-    fn lag_has_seconds_where_they_are_known() {
-        let page = page(
-            vec![
-                commit("caught-up", Some(0), None),
-                commit("behind", Some(3), Some(8_500)),
-                commit("unknown", Some(3), None),
-                commit("gone", None, None),
-            ],
-            2,
-        );
-        let has = |line: &str| assert!(page.contains(&format!("{line}\n")), "{line} is not in {page}");
-        has("ringlog_group_committed_offset{group=\"gone\",topic=\"t\",partition=\"0\"} 7");
-        has("ringlog_group_lag{group=\"behind\",topic=\"t\",partition=\"0\"} 3");
-        has("ringlog_group_lag_seconds{group=\"behind\",topic=\"t\",partition=\"0\"} 1.5");
-        has("ringlog_group_lag_seconds{group=\"caught-up\",topic=\"t\",partition=\"0\"} 0");
-        has("ringlog_group_series_left_out{} 2");
-        assert!(
-            !page.contains("lag_seconds{group=\"unknown\"") && !page.contains("lag{group=\"gone\""),
-            "{page}"
-        );
+    fn values<'a>(page: &'a str, name: &str) -> Vec<&'a str> {
+        let samples = page.lines().filter(|line| line.starts_with(&format!("ringlog_{name}{{")));
+        samples.filter_map(|line| line.rsplit(' ').next()).collect()
     }
 
     #[test]
-    fn a_group_with_quotes_and_line_ends_stays_on_its_line() {
-        let page = page(vec![commit("a\"b\\c\nd", Some(1), None)], 0);
+    fn unknown_lag_and_age_are_absent_instead_of_zero() {
+        let mixed = page("g", &[(Some(0), None), (Some(3), Some(8_500)), (Some(4), None), (None, None)], 0);
+        assert!(mixed.contains("ringlog_group_lag{group=\"g\",topic=\"t\",partition=\"1\"} 3\n"), "{mixed}");
+        assert_eq!(values(&mixed, "group_committed_offset"), ["7"; 4]);
+        assert_eq!(values(&mixed, "group_lag"), ["0", "3", "4"]);
+        assert_eq!(values(&mixed, "group_lag_seconds"), ["0", "1.5"]);
+        assert_eq!(values(&mixed, "group_topic_lag"), ["7"]);
+        assert_eq!(values(&mixed, "group_topic_lag_seconds"), ["1.5"]);
+        assert_eq!(values(&mixed, "group_lag_unknown_partitions"), ["1"]);
+        assert!(values(&page("g", &[(None, None)], 0), "group_topic_lag").is_empty());
+    }
+
+    #[test]
+    fn group_names_are_escaped() {
+        let page = page("a\"b\\c\nd", &[(Some(1), None)], 0);
         assert!(page.contains("group=\"a\\\"b\\\\c\\nd\""), "{page}");
     }
 
     #[test]
-    fn commits_above_the_limit_are_counted() {
-        let page = page(vec![commit("g", Some(1), None); GROUP_SERIES_MAX + 3], 4);
-        assert_eq!(page.matches("ringlog_group_lag{").count(), GROUP_SERIES_MAX);
-        assert!(page.contains("ringlog_group_series_left_out{} 7\n"));
+    fn the_total_includes_partitions_beyond_the_series_limit() {
+        let page = page("g", &vec![(Some(1), None); GROUP_SERIES_MAX + 3], 4);
+        assert_eq!(values(&page, "group_lag").len(), GROUP_SERIES_MAX);
+        assert_eq!(values(&page, "group_series_left_out"), ["7"]);
+        assert_eq!(values(&page, "group_topic_lag"), [(GROUP_SERIES_MAX + 3).to_string()]);
     }
 }

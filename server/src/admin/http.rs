@@ -1,4 +1,4 @@
-//! Reads an HTTP request head within a size limit and a deadline, and extracts its method, path and origin.
+//! Reads an HTTP request head within a size limit and a deadline, and writes the response.
 
 use std::io::{self, Read, Write};
 use std::net::IpAddr;
@@ -7,15 +7,47 @@ use std::time::{Duration, Instant};
 /// Bytes of a request that are looked at; browsers send a few hundred.
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
 
-/// What a client asked for.
+/// The parts of a request that the admin endpoint uses.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct HttpRequest {
     /// `GET`, `POST` …
     pub(super) method: String,
-    /// The path, without what stands behind a `?`, and without a `/` at its end.
+    /// The path, without the query string or a trailing slash.
     pub(super) path: String,
+    /// The query string, still percent-encoded.
+    pub(super) query: String,
     /// Whether a browser sent the request on behalf of another site.
     pub(super) has_foreign_origin: bool,
+}
+
+pub(super) const OK: &str = "200 OK";
+pub(super) const NOT_FOUND: &str = "404 Not Found";
+pub(super) const UNAVAILABLE: &str = "503 Service Unavailable";
+
+pub(super) struct HttpResponse {
+    status: &'static str,
+    content_type: &'static str,
+    body: String,
+}
+
+impl HttpResponse {
+    pub(super) fn text(status: &'static str, body: impl Into<String>) -> HttpResponse {
+        HttpResponse { status, content_type: "text/plain; version=0.0.4; charset=utf-8", body: body.into() }
+    }
+
+    pub(super) fn html(status: &'static str, body: String) -> HttpResponse {
+        HttpResponse { status, content_type: "text/html; charset=utf-8", body }
+    }
+
+    pub(super) fn write(&self, client: &mut impl Write, request: &HttpRequest) -> io::Result<()> {
+        let HttpResponse { status, content_type, body } = self;
+        let length = body.len();
+        write!(
+            client,
+            "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n"
+        )?;
+        if request.method == "HEAD" { Ok(()) } else { client.write_all(body.as_bytes()) }
+    }
 }
 
 /// Reads a request to the end of its header.
@@ -60,17 +92,20 @@ fn parse(mut head: Vec<u8>) -> Option<HttpRequest> {
         Some(address) => &address[address.find('/').unwrap_or(address.len())..],
         None => request.path.filter(|path| path.starts_with('/'))?,
     };
-    let path = target.split(['?', '#']).next()?.trim_end_matches('/');
+    let target = target.split('#').next()?;
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let path = path.trim_end_matches('/');
     let path = if path.is_empty() { "/" } else { path };
     Some(HttpRequest {
         method: request.method?.to_owned(),
         path: path.to_owned(),
+        query: query.to_owned(),
         has_foreign_origin: has_foreign_origin(request.headers),
     })
 }
 
 /// Browsers send `Origin` with every POST. It is not enough that it equals `Host`, because any site can point its own name at
-/// this port (DNS rebinding). The admin pages have no forms or scripts, so browsing them sends no `Origin` under any name.
+/// this port (DNS rebinding). The admin pages make only same-origin GET requests, which carry no `Origin` under any name.
 fn has_foreign_origin(headers: &[httparse::Header<'_>]) -> bool {
     let header = |name: &str| {
         headers.iter().find(|header| header.name.eq_ignore_ascii_case(name)).map(|header| header.value)

@@ -13,6 +13,15 @@ fn ticks() -> f64 {
     rustix::param::clock_ticks_per_second() as f64
 }
 
+pub(super) fn render_io_backend(out: &mut String, backend: Option<&str>) {
+    let Some(backend) = backend else { return };
+    let _ = writeln!(
+        out,
+        "# HELP ringlog_io_backend_info Always 1. The backend is io_uring, io_uring_plain, io_uring_glommio or epoll.\n\
+         # TYPE ringlog_io_backend_info gauge\nringlog_io_backend_info{{backend=\"{backend}\"}} 1"
+    );
+}
+
 /// The `process_…` families and `ringlog_build_info`.
 pub(super) fn render(out: &mut String) {
     let _ = writeln!(

@@ -1,17 +1,20 @@
-//! Where cores leave their numbers for others to read.
+//! The state that the cores share with the admin threads.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use engine::base::{ClockReport, Instant};
 use engine::metadata::Position;
+use engine::node::LogDir;
 use engine::node::PartitionCounts;
 use engine::shard::{ScrubReport, ShardStats};
 
 use super::clock::ClockAcceptance;
 use super::corruption;
 use super::scrape::{ScrapeExchange, ScrapeResponse};
+use super::status::service::StatusService;
 use crate::runtime::Core;
-use crate::runtime::{CloseReason, DirectoryStatus, Histograms, clock};
+use crate::runtime::{CloseReason, Histograms, clock};
 
 /// Relaxed topics that are named on the page; further ones are only counted.
 const RELAXED_NAMED_MAX: usize = 1000;
@@ -27,6 +30,8 @@ pub struct CoreReport {
     pub counters: Vec<(&'static str, &'static str, u64)>,
     /// Connections closed, by reason.
     pub closed: [u64; CloseReason::COUNT],
+    /// The name of the I/O backend; `None` until the core has published a report.
+    pub io_backend: Option<&'static str>,
     /// Connections open.
     pub connections: usize,
     /// Receive memory held, bytes.
@@ -71,21 +76,25 @@ pub struct CoreReport {
 #[derive(Debug)]
 pub struct AdminState {
     cores: Vec<Mutex<CoreReport>>,
-    lag: ScrapeExchange,
+    pub(super) scrapes: ScrapeExchange,
+    pub(super) status: StatusService,
+    is_serving: AtomicBool,
     clock: ClockAcceptance,
-    standing: Arc<DirectoryStatus>,
+    log_dirs: Vec<LogDir>,
     cluster_id: OnceLock<String>,
 }
 
 impl AdminState {
-    /// A board for that many cores.
+    /// Creates the state of a broker that is starting.
     #[must_use]
-    pub fn new(cores: usize, standing: Arc<DirectoryStatus>) -> AdminState {
+    pub fn new(cores: usize, log_dirs: Vec<LogDir>) -> AdminState {
         AdminState {
             cores: (0..cores).map(|_| Mutex::default()).collect(),
-            lag: ScrapeExchange::new(cores),
+            scrapes: ScrapeExchange::new(cores),
+            status: StatusService::default(),
+            is_serving: AtomicBool::new(false),
             clock: ClockAcceptance::new(cores),
-            standing,
+            log_dirs,
             cluster_id: OnceLock::new(),
         }
     }
@@ -95,10 +104,10 @@ impl AdminState {
         self.cluster_id.get().map(String::as_str)
     }
 
-    /// What is known of the data directory.
+    /// The log directories, the metadata directory first.
     #[must_use]
-    pub fn standing(&self) -> &DirectoryStatus {
-        &self.standing
+    pub fn log_dirs(&self) -> &[LogDir] {
+        &self.log_dirs
     }
 
     /// Brings a core's report up to date. While somebody reads it, it stays as it is: a core waits for
@@ -106,7 +115,7 @@ impl AdminState {
     pub fn publish(&self, core: &Core, connections: usize) {
         let Ok(mut report) = self.cores[usize::from(core.id.0)].try_lock() else { return };
         if core.id.0 == 0 {
-            self.cluster_id.get_or_init(|| core.node.cluster_name());
+            self.cluster_id.get_or_init(|| core.cluster_name());
         }
         report.at = clock::monotonic();
         report.busy_nanos = thread_cpu_nanos();
@@ -120,6 +129,7 @@ impl AdminState {
         report.receive_bytes = core.buffers.held();
         report.lease_bytes = core.leases.held() + core.copy_budget.held();
         report.zero_copy_pinned_bytes = store::runtime::zero_copy_pinned_bytes();
+        report.io_backend = Some(store::runtime::ring_kind().name());
         report.disk_ops = store::ops_in_flight();
         report.commit_waiters = core.purgatory.waiting_for_commit();
         report.mails_waiting = core.context.mailbox.queued();
@@ -141,15 +151,15 @@ impl AdminState {
         core.clocks.with(|histograms| report.histograms.copy_from(histograms));
     }
 
-    /// An operator's word that the wall clock is right which this core has not heeded yet.
+    /// The number of a `POST /clock/accept` that this core has not applied yet.
     #[must_use]
-    pub fn clock_word(&self, core: &Core) -> Option<u64> {
+    pub fn pending_clock_acceptance(&self, core: &Core) -> Option<u64> {
         self.clock.word(usize::from(core.id.0))
     }
 
-    /// This core goes by it, and its report says so.
-    pub fn heed_clock_word(&self, core: &Core, word: u64) {
-        self.clock.heed(usize::from(core.id.0), word);
+    /// Records that this core has applied an acceptance and published the result.
+    pub fn confirm_clock_acceptance(&self, core: &Core, acceptance: u64) {
+        self.clock.heed(usize::from(core.id.0), acceptance);
     }
 
     /// Tells every core that the wall clock is right; whether all go by it now. Those that do not yet will.
@@ -158,21 +168,20 @@ impl AdminState {
         self.clock.say()
     }
 
-    /// Waits until a page asks a question that is newer than `answered`.
-    pub async fn next_question(&self, core: &Core, answered: u64) -> u64 {
-        self.lag.next_question(usize::from(core.id.0), answered).await
+    /// Records that startup is complete.
+    pub fn set_serving(&self) {
+        self.is_serving.store(true, Ordering::Release);
     }
 
-    /// This core's answer to it.
-    pub fn answer(&self, core: &Core, question: u64, answer: ScrapeResponse) {
-        self.lag.answer(usize::from(core.id.0), question, answer);
+    pub(super) fn is_serving(&self) -> bool {
+        self.is_serving.load(Ordering::Acquire)
     }
 
     /// Has every core publish now, and returns the reports with the figures of groups and logs.
     #[must_use]
-    pub fn refresh(&self) -> (Vec<CoreReport>, Vec<Arc<ScrapeResponse>>) {
-        let answers = self.lag.ask();
-        (self.read(), answers)
+    pub(super) fn refresh(&self) -> (Vec<CoreReport>, Vec<Arc<ScrapeResponse>>) {
+        let responses = self.scrapes.request();
+        (self.read(), responses)
     }
 
     /// The newest report of each core.

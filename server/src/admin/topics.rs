@@ -1,4 +1,4 @@
-//! What topics take and hold, as Prometheus text: totals for each topic, ends for each partition, both bounded in number.
+//! Topic totals and partition offsets as Prometheus text, with a bounded number of series.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -6,14 +6,15 @@ use std::fmt::Write;
 use engine::shard::LogStats;
 
 use super::core_metrics::{escaped, family};
-use engine::node::TopicLogs;
 use engine::node::limits::{PARTITION_SERIES_MAX, TOPIC_SERIES_MAX};
+use engine::node::{ClientTraffic, TopicLogs};
 
 /// One topic over all cores.
 #[derive(Default, Debug)]
 pub(super) struct TopicStats {
     /// Its partitions, by index.
     pub(super) logs: BTreeMap<i32, LogStats>,
+    pub(super) traffic: ClientTraffic,
 }
 
 impl TopicStats {
@@ -27,19 +28,37 @@ impl TopicStats {
 pub(super) fn joined<'a>(cores: impl IntoIterator<Item = &'a TopicLogs>) -> BTreeMap<&'a str, TopicStats> {
     let mut topics: BTreeMap<&str, TopicStats> = BTreeMap::new();
     for part in cores {
-        topics.entry(&part.topic).or_default().logs.extend(part.logs.iter().cloned());
+        let topic = topics.entry(&part.topic).or_default();
+        topic.logs.extend(part.logs.iter().cloned());
+        topic.traffic += part.traffic;
     }
     topics
 }
 
-/// A topic's figure: name, kind, meaning and value.
-type TopicMetric = (&'static str, &'static str, &'static str, fn(&LogStats) -> u64);
+/// A topic metric's name, type, description and value.
+type TopicMetric = (&'static str, &'static str, &'static str, fn(&TopicStats) -> u64);
 
-const TOPIC: [TopicMetric; 4] = [
-    ("topic_bytes_in_total", "counter", "Bytes of batches appended to the topic.", |log| log.bytes_in),
-    ("topic_records_in_total", "counter", "Records appended to the topic.", |log| log.records_in),
-    ("topic_size_bytes", "gauge", "Size of the topic's logs on this broker.", |log| log.bytes),
-    ("topic_partitions", "gauge", "Partitions of the topic on this broker.", |_| 1),
+const TOPIC: [TopicMetric; 7] = [
+    (
+        "topic_bytes_in_total",
+        "counter",
+        "Bytes of batches appended to the topic, including replication.",
+        |t| t.sum(|log| log.bytes_in),
+    ),
+    ("topic_records_in_total", "counter", "Records appended to the topic, including replication.", |t| {
+        t.sum(|log| log.records_in)
+    }),
+    ("topic_produce_bytes_total", "counter", "Bytes of batches appended to the topic for producers.", |t| {
+        t.traffic.produced_bytes
+    }),
+    ("topic_produce_records_total", "counter", "Records appended to the topic for producers.", |t| {
+        t.traffic.produced_records
+    }),
+    ("topic_fetch_bytes_total", "counter", "Bytes of the topic's batches returned to consumers.", |t| {
+        t.traffic.fetched_bytes
+    }),
+    ("topic_size_bytes", "gauge", "Size of the topic's logs on this broker.", |t| t.sum(|log| log.bytes)),
+    ("topic_partitions", "gauge", "Partitions of the topic on this broker.", |t| t.logs.len() as u64),
 ];
 
 /// A partition's figure: name, meaning and value.
@@ -56,8 +75,8 @@ pub(super) fn render(out: &mut String, topics: &BTreeMap<&str, TopicStats>) {
         topics.iter().take(TOPIC_SERIES_MAX).map(|(name, topic)| (escaped(name), topic)).collect();
     for (name, kind, doc, value) in TOPIC {
         family(out, name, kind, doc);
-        for (topic, logs) in &shown {
-            let _ = writeln!(out, "ringlog_{name}{{topic=\"{topic}\"}} {}", logs.sum(value));
+        for (topic, stats) in &shown {
+            let _ = writeln!(out, "ringlog_{name}{{topic=\"{topic}\"}} {}", value(stats));
         }
     }
     let logs =
@@ -88,7 +107,11 @@ mod tests {
 
     fn part(topic: &str, index: i32, end: i64) -> TopicLogs {
         let log = LogStats { start: Offset(2), end: Offset(end), bytes: 10, bytes_in: 20, records_in: 3 };
-        TopicLogs { topic: topic.to_owned(), logs: vec![(index, log)] }
+        TopicLogs {
+            topic: topic.to_owned(),
+            logs: vec![(index, log)],
+            traffic: ClientTraffic { produced_records: 1, ..ClientTraffic::default() },
+        }
     }
 
     #[test]
@@ -98,6 +121,7 @@ mod tests {
         render(&mut page, &joined(&parts));
         for line in [
             "ringlog_topic_bytes_in_total{topic=\"orders\"} 40",
+            "ringlog_topic_produce_records_total{topic=\"orders\"} 2",
             "ringlog_topic_size_bytes{topic=\"a\"} 10",
             "ringlog_topic_partitions{topic=\"orders\"} 2",
             "ringlog_partition_end_offset{topic=\"orders\",partition=\"1\"} 9",

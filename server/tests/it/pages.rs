@@ -46,10 +46,25 @@ fn a_browser_request_from_another_site_is_refused() {
 }
 
 #[test]
-fn the_page_for_people_shows_topics_and_that_all_is_well() {
-    let page = ask(&broker(), &["GET / HTTP/1.1\r\n\r\n"]);
-    assert!(page.contains("Content-Type: text/html") && page.contains("This broker is healthy"), "{page}");
-    assert!(page.contains("<td>orders<td>2<td>2<td>"), "two partitions, two records: {page}");
+fn pages_show_a_standalone_broker_and_escape_names() {
+    let broker = broker();
+    let mut client = broker.client();
+    harness::until("the group coordinator", || client.committed("<i>&", "orders").is_some());
+    assert_eq!(client.commit("<i>&", "orders", 0), wire::ErrorCode::None);
+    for (path, status, content) in [
+        ("/", 200, "The cluster is healthy"),
+        ("/topics?q=ORD", 200, "data-label=\"Records\">2<"),
+        ("/topic?name=orders", 200, "data-label=\"High watermark\">2<"),
+        ("/groups", 200, "href=\"group?name=%3Ci%3E%26\">&lt;i&gt;&amp;<"),
+        ("/groups?q=%22%3E%3Ci%3E", 200, "value=\"&quot;&gt;&lt;i&gt;\""),
+        ("/group?name=%3Ci%3E%26", 200, "data-label=\"Committed offset\">0<"),
+        ("/topic?name=%3Ci%3E", 404, "No topic named"),
+        ("/group", 404, "No group named"),
+    ] {
+        let page = ask(&broker, &[&format!("GET {path} HTTP/1.1\r\n\r\n")]);
+        assert!(page.starts_with(&format!("HTTP/1.1 {status}")), "{path}: {page}");
+        assert!(page.contains(content) && !page.contains("<i>"), "{path}: {page}");
+    }
 }
 
 #[test]

@@ -33,6 +33,12 @@ impl ConnectionSlots {
         ConnectionSlot { slots: self.clone(), core }
     }
 
+    /// The number of connections on `core`.
+    #[must_use]
+    pub fn count(&self, core: CoreId) -> usize {
+        self.counter(core).load(Ordering::Relaxed)
+    }
+
     fn counter(&self, core: CoreId) -> &AtomicUsize {
         &self.0[usize::from(core.0)]
     }
@@ -42,8 +48,7 @@ impl ConnectionSlot {
     /// Returns whether this connection can migrate to `core` without unbalancing the cores too much.
     #[must_use]
     pub fn can_migrate_to(&self, core: CoreId) -> bool {
-        let count = |core| self.slots.counter(core).load(Ordering::Relaxed);
-        count(core) < count(self.core) + IMBALANCE_MAX
+        self.slots.count(core) < self.slots.count(self.core) + IMBALANCE_MAX
     }
 
     /// Returns the core that serves the connection.

@@ -101,6 +101,7 @@ impl<R: Runtime> Follower<R> {
         request: &ReplicatePartition,
     ) {
         let work = self.context.begin_work();
+        self.context.counters.replication_bytes_in.add(request.records.len() as u64);
         let (result, ticket) = self.append_from_leader(peer, request).await;
         let ReplicatePartition { key, attempt, log_start, high_watermark, .. } = *request;
         pending.ticket = pending.ticket.max(ticket.unwrap_or_default());

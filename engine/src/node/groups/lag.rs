@@ -1,160 +1,177 @@
-//! Consumer group lag: committed offsets compared with the high watermarks of partitions on any core.
+//! Consumer group lag: committed offsets compared with the high watermarks of the partition leaders.
 //!
-//! Lag is computed when metrics are scraped, in small steps that yield to requests, so commits and appends do no extra
-//! work. The age of the first unread record comes from its batch header. Headers that are not in memory are read from
-//! disk for at most [`LAG_COLD_READS_MAX`] partitions per scrape, and cached until the committed offset changes.
+//! The coordinator computes lag on request, in small steps that yield to clients, so commits and appends do no extra
+//! work. If a leader does not respond or runs an older release, a local in-sync replica stands in for it.
 //!
+//! The age of the first unread record comes from its batch header. Headers that are not in memory are read from disk
+//! for at most [`LAG_COLD_READS_MAX`] partitions per request, and cached until the committed offset changes.
 //! Records below the log start offset can no longer be consumed, so they count towards neither lag nor age.
 
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
+use futures_util::future::join_all;
+
+use super::lag_report::{CommitLag, GroupLag, TopicLag};
 use super::run::Groups;
-use crate::base::{CoreId, Offset, PartitionKey};
+use crate::base::{CoreId, NodeId, Offset, PartitionKey};
 use crate::io::Runtime;
 use crate::node::limits::{
-    GROUP_SERIES_BYTES_MAX, GROUP_SERIES_MAX, LAG_COLD_READS_MAX, LAG_QUERY_PARTITIONS_MAX,
+    GROUP_SERIES_BYTES_MAX, LAG_COLD_READS_MAX, LAG_OFFSETS_MAX, LAG_QUERY_PARTITIONS_MAX, LAG_QUERY_TIMEOUT,
 };
-
-/// A group's committed offset and lag in one partition.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CommitLag {
-    /// The group.
-    pub group: String,
-    /// The topic.
-    pub topic: String,
-    /// The partition.
-    pub partition: i32,
-    /// The offset of the next record that the group reads.
-    pub committed: i64,
-    /// The number of unread offsets, or `None` if the partition was deleted or is not led by this broker.
-    pub lag: Option<i64>,
-    /// The timestamp of the first unread record in Unix milliseconds, or `None` if there is none or it is unknown.
-    pub first_unread_ms: Option<i64>,
-}
-
-/// The lag of the groups that one core coordinates.
-#[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct GroupLag {
-    /// The committed offsets, limited by [`GROUP_SERIES_MAX`] and [`GROUP_SERIES_BYTES_MAX`].
-    pub commits: Vec<CommitLag>,
-    /// The number of committed offsets omitted because of those limits.
-    pub omitted: u64,
-}
+use crate::node::peers::lag_query::{FirstUnread, LagQuery, LagResult};
+use crate::node::peers::queues::PeerCore;
+use crate::node::peers::rpc_message::RpcMessage;
 
 /// Caches the first unread record's timestamp between scrapes, by partition and committed offset.
 #[derive(Default, Debug)]
 pub struct LagTimestampCache(HashMap<(PartitionKey, i64), FirstUnread>);
 
-/// The first record that a group has not read.
-#[derive(Clone, Copy, Debug)]
-struct FirstUnread {
-    offset: Offset,
-    /// The record's timestamp in Unix milliseconds.
-    timestamp_ms: i64,
-}
-
-/// A lag query for the core that hosts a partition.
-#[derive(Clone, Copy)]
-struct LagQuery {
-    row: usize,
-    key: PartitionKey,
-    committed: i64,
-    cached: Option<FirstUnread>,
-}
-
-/// The result of a [`LagQuery`].
-struct LagResult {
-    lag: Option<i64>,
-    unread: Option<FirstUnread>,
-}
+/// The queries for one leader, each with the entry of the report that receives its result.
+type LeaderQueries<'a> = Vec<(LagQuery, &'a mut CommitLag)>;
 
 impl<R: Runtime> Groups<R> {
-    /// Computes the lag of the groups that this core coordinates.
-    pub async fn group_lag(self: &Rc<Self>, cache: &mut LagTimestampCache) -> GroupLag {
-        let mut report = self.list_committed_offsets().await;
-        let mut by_core: BTreeMap<u16, Vec<LagQuery>> = BTreeMap::new();
-        for (nth, commits) in report.commits.chunks(LAG_QUERY_PARTITIONS_MAX).enumerate() {
-            let work = self.context.begin_work();
-            let catalog = self.context.catalog();
-            for (row, commit) in (nth * LAG_QUERY_PARTITIONS_MAX..).zip(commits) {
-                let Some(entry) = catalog.topic(&commit.topic) else { continue };
-                let partition = usize::try_from(commit.partition).ok();
-                let Some(state) = partition.and_then(|p| entry.topic.partitions.get(p)) else { continue };
-                let key = PartitionKey { topic: entry.topic.id, index: commit.partition };
-                let committed = commit.committed;
-                let cached = cache.0.get(&(key, committed)).copied();
-                let owner = self.context.node.core_of(state).0;
-                by_core.entry(owner).or_default().push(LagQuery { row, key, committed, cached });
-            }
-            drop(catalog);
-            self.context.end_work(work).await;
-        }
+    /// Computes the lag of the groups that this core coordinates, for each group and topic that `is_wanted` accepts.
+    pub async fn group_lag(
+        self: &Rc<Self>,
+        cache: &mut LagTimestampCache,
+        is_wanted: impl Fn(&str, &str) -> bool,
+    ) -> GroupLag {
+        let mut report = self.list_committed_offsets(is_wanted).await;
+        let by_leader = self.plan_lag_queries(&mut report, cache).await;
+        let results =
+            join_all(by_leader.iter().map(|(leader, queries)| self.query_leader(*leader, queries))).await;
         cache.0.clear();
-        let mut cold_left = LAG_COLD_READS_MAX;
-        for (core, queries) in by_core {
-            for chunk in queries.chunks(LAG_QUERY_PARTITIONS_MAX) {
-                let chunk: Vec<LagQuery> = chunk.to_vec();
-                let rows: Vec<LagQuery> = chunk.clone();
-                let work = move |groups: Rc<Self>| async move { groups.query_lag(chunk, cold_left).await };
-                let (results, left) = self.context.call(self, CoreId(core), work).await;
-                cold_left = left;
-                for (query, result) in rows.into_iter().zip(results) {
-                    let commit = &mut report.commits[query.row];
-                    (commit.lag, commit.first_unread_ms) =
-                        (result.lag, result.unread.map(|unread| unread.timestamp_ms));
-                    if let Some(unread) = result.unread {
-                        cache.0.insert((query.key, query.committed), unread);
-                    }
-                }
+        for ((query, commit), result) in by_leader.into_values().flatten().zip(results.into_iter().flatten())
+        {
+            let work = self.context.begin_work();
+            commit.lag = result.lag;
+            if let Some(unread) = result.unread {
+                commit.first_unread_ms = Some(unread.timestamp_ms);
+                cache.0.insert((query.key, query.committed), unread);
             }
+            self.context.end_work(work).await;
         }
         report
     }
 
+    /// Responds to a coordinator on another broker.
+    pub(in crate::node) async fn handle_lag_queries(
+        self: Rc<Self>,
+        from: PeerCore,
+        request_id: u64,
+        queries: Vec<LagQuery>,
+    ) {
+        let response =
+            RpcMessage::LagResults { request_id, results: self.query_local_replicas(&queries).await };
+        self.peers.respond(from, LAG_QUERY_TIMEOUT, response.encode()).await;
+    }
+
     /// Lists the committed offsets, up to the limits of one scrape, without their lag.
-    async fn list_committed_offsets(&self) -> GroupLag {
+    async fn list_committed_offsets(&self, is_wanted: impl Fn(&str, &str) -> bool) -> GroupLag {
         let mut report = GroupLag::default();
-        let mut bytes = 0;
+        let (mut offsets, mut name_bytes) = (0, 0);
+        let mut add = |(group, topic, partition, committed): (&str, &str, i32, i64)| {
+            let current = report.topics.last_mut().filter(|last| last.group == group && last.topic == topic);
+            offsets += 1;
+            name_bytes += if current.is_none() { group.len() + topic.len() } else { 0 };
+            let commit = CommitLag { partition, committed, lag: None, first_unread_ms: None };
+            match current {
+                _ if offsets > LAG_OFFSETS_MAX || name_bytes > GROUP_SERIES_BYTES_MAX => report.omitted += 1,
+                Some(current) => current.commits.push(commit),
+                None => report.topics.push(TopicLag {
+                    group: group.into(),
+                    topic: topic.into(),
+                    commits: vec![commit],
+                }),
+            }
+        };
         for host in self.coordinators.partitions() {
             let work = self.context.begin_work();
             // A coordinator that is still loading is reported in a later scrape.
             let _ = self.coordinators.inspect(host, |coordinator| {
-                let before = report.commits.len();
-                for (group, topic, partition, committed) in coordinator.committed() {
-                    bytes += group.len() + topic.len();
-                    if report.commits.len() >= GROUP_SERIES_MAX || bytes > GROUP_SERIES_BYTES_MAX {
-                        break;
-                    }
-                    let (group, topic) = (group.to_owned(), topic.to_owned());
-                    report.commits.push(CommitLag {
-                        group,
-                        topic,
-                        partition,
-                        committed,
-                        lag: None,
-                        first_unread_ms: None,
-                    });
-                }
-                let listed = report.commits.len() - before;
-                report.omitted += (coordinator.committed_count() - listed) as u64;
+                coordinator
+                    .committed()
+                    .filter(|(group, topic, ..)| is_wanted(group, topic))
+                    .for_each(&mut add);
             });
             self.context.end_work(work).await;
         }
         report
     }
 
+    async fn plan_lag_queries<'a>(
+        &self,
+        report: &'a mut GroupLag,
+        cache: &LagTimestampCache,
+    ) -> BTreeMap<NodeId, LeaderQueries<'a>> {
+        let catalog = self.context.catalog();
+        let mut by_leader: BTreeMap<NodeId, LeaderQueries<'a>> = BTreeMap::new();
+        for lag in &mut report.topics {
+            let Some(entry) = catalog.topic(&lag.topic) else { continue };
+            for commit in &mut lag.commits {
+                let work = self.context.begin_work();
+                let (key, committed) =
+                    (PartitionKey { topic: entry.topic.id, index: commit.partition }, commit.committed);
+                let leader = catalog.image().partition(key).and_then(|state| state.leader);
+                let query = LagQuery { key, committed, cached: cache.0.get(&(key, committed)).copied() };
+                by_leader.entry(leader.unwrap_or(self.context.node.id)).or_default().push((query, commit));
+                self.context.end_work(work).await;
+            }
+        }
+        by_leader
+    }
+
+    /// Returns one result per query. A leader that fails to respond is not asked again, so it costs one timeout.
+    async fn query_leader(self: &Rc<Self>, leader: NodeId, queries: &LeaderQueries<'_>) -> Vec<LagResult> {
+        let mut asks_leader = leader != self.context.node.id;
+        let mut all = Vec::with_capacity(queries.len());
+        for chunk in queries.chunks(LAG_QUERY_PARTITIONS_MAX) {
+            let chunk: Vec<LagQuery> = chunk.iter().map(|(query, _)| *query).collect();
+            let build = |request_id| RpcMessage::QueryLag { request_id, queries: chunk.clone() };
+            if asks_leader
+                && let Some(RpcMessage::LagResults { results, .. }) =
+                    self.peers.query(leader, LAG_QUERY_TIMEOUT, build).await
+                && results.len() == chunk.len()
+            {
+                all.extend(results);
+            } else {
+                asks_leader = false;
+                all.extend(self.query_local_replicas(&chunk).await);
+            }
+        }
+        all
+    }
+
+    /// Returns one result per query, from this broker's in-sync replicas. Other replicas would understate the lag.
+    async fn query_local_replicas(self: &Rc<Self>, queries: &[LagQuery]) -> Vec<LagResult> {
+        let (catalog, node) = (self.context.catalog(), &self.context.node);
+        let mut by_core: BTreeMap<CoreId, Vec<usize>> = BTreeMap::new();
+        for (row, query) in queries.iter().enumerate() {
+            if let Some(state) =
+                catalog.image().partition(query.key).filter(|state| state.isr.contains(&node.id))
+            {
+                by_core.entry(node.core_of(state)).or_default().push(row);
+            }
+        }
+        let (mut all, mut cold_left) = (vec![LagResult::default(); queries.len()], LAG_COLD_READS_MAX);
+        for (core, rows) in by_core {
+            let hosted = rows.iter().map(|&row| queries[row]).collect();
+            let work = move |groups: Rc<Self>| async move { groups.query_shard(hosted, cold_left).await };
+            let (results, left) = self.context.call(self, core, work).await;
+            cold_left = left;
+            rows.into_iter().zip(results).for_each(|(row, result)| all[row] = result);
+        }
+        all
+    }
+
     /// Runs lag queries on the core that hosts their partitions. Also returns the remaining budget of disk reads.
-    async fn query_lag(
-        self: &Rc<Self>,
-        queries: Vec<LagQuery>,
-        mut cold_left: usize,
-    ) -> (Vec<LagResult>, usize) {
+    async fn query_shard(&self, queries: Vec<LagQuery>, mut cold_left: usize) -> (Vec<LagResult>, usize) {
         let mut results = Vec::with_capacity(queries.len());
         for query in queries {
             let work = self.context.begin_work();
             let Ok(bounds) = self.shard.bounds(query.key) else {
-                results.push(LagResult { lag: None, unread: None });
+                results.push(LagResult::default());
                 continue;
             };
             let from = Offset(query.committed).max(bounds.log_start);

@@ -6,7 +6,11 @@
 //! | `machine` | adapts the group coordinator to the coordinator runtime |
 //! | `run` | offset and group queries, transaction markers and topic deletion |
 //! | `lag` | consumer group lag for metrics |
+//! | `lag_report` | the results of a lag computation |
+//! | `members` | group members for the admin pages |
 
 pub(crate) mod lag;
+pub(crate) mod lag_report;
 mod machine;
+pub(crate) mod members;
 pub(crate) mod run;

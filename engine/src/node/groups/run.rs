@@ -14,12 +14,14 @@ use crate::node::context::CoreContext;
 use crate::node::coordinators::host::CoordinatorNotReady;
 use crate::node::coordinators::state::CoordinatorRuntime;
 use crate::node::errors;
+use crate::node::peers::queues::PeerRpc;
 use crate::shard::{Marker, Shard};
 
 /// Queries and maintains the consumer groups that this core coordinates.
 pub struct Groups<R: Runtime> {
     pub(super) context: Rc<CoreContext<R>>,
     pub(super) shard: Shard<R::Disk>,
+    pub(super) peers: Rc<PeerRpc<R>>,
     pub(super) coordinators: Rc<CoordinatorRuntime<R, Coordinator>>,
 }
 
@@ -27,11 +29,13 @@ impl<R: Runtime> Groups<R> {
     pub(in crate::node) fn new(
         context: &Rc<CoreContext<R>>,
         shard: &Shard<R::Disk>,
+        peers: &Rc<PeerRpc<R>>,
         coordinators: &Rc<CoordinatorRuntime<R, Coordinator>>,
     ) -> Rc<Self> {
         context.register(Groups {
             context: context.clone(),
             shard: shard.clone(),
+            peers: peers.clone(),
             coordinators: coordinators.clone(),
         })
     }

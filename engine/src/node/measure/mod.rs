@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `counters` | event counters and the reasons for closed connections |
 //! | `stages` | latency histograms for the stages of a request |
+//! | `topic_traffic` | client traffic by topic |
 
 pub(crate) mod counters;
 pub(crate) mod stages;
+pub(crate) mod topic_traffic;

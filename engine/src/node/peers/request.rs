@@ -48,14 +48,33 @@ impl<R: Runtime> PeerRpc<R> {
         timeout: Duration,
         build: impl FnOnce(u64) -> RpcMessage + Send + 'static,
     ) -> Option<RpcMessage> {
-        let cores = self.context.catalog().image().session(to)?.cores;
-        let peer = (to, CoreId(self.context.id.0 % cores));
+        let peer = self.counterpart(to)?;
         if self.connected_protocol(peer).await? >= ProtocolVersions::PER_CORE_TRANSACTIONS {
             return self.exchange(peer, timeout, build).await;
         }
         let relay =
             move |peers: Rc<Self>| async move { peers.exchange((to, CoreId(0)), timeout, build).await };
         self.context.call(self, CoreId(0), relay).await
+    }
+
+    /// Sends a monitoring query like [`Self::request`]. Also returns `None` if the broker is too old to understand it.
+    pub(in crate::node) async fn query(
+        &self,
+        to: NodeId,
+        timeout: Duration,
+        build: impl FnOnce(u64) -> RpcMessage,
+    ) -> Option<RpcMessage> {
+        let peer = self.counterpart(to)?;
+        if self.connected_protocol(peer).await? < ProtocolVersions::CLUSTER_OPERATIONS {
+            return None;
+        }
+        self.exchange(peer, timeout, build).await
+    }
+
+    /// The core of another broker that receives this core's requests.
+    fn counterpart(&self, node: NodeId) -> Option<PeerCore> {
+        let cores = self.context.catalog().image().session(node)?.cores;
+        Some((node, CoreId(self.context.id.0 % cores)))
     }
 
     /// Connects to a remote core if necessary, and returns the protocol version of the open connection.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use wire::ErrorCode;
 
+use super::lag_query::{put_lag_queries, put_lag_results, take_lag_queries, take_lag_results};
 use super::log_report::{put_reports, take_reports};
 use super::metadata_response::{EncodedMetadataResponse, FETCH_METADATA_RESPONSE, NO_LEADER};
 use super::rpc_message::{
@@ -69,6 +70,22 @@ impl RpcMessage {
                 put(3, &[*request_id]);
                 out.push(number);
                 out.extend_from_slice(&u64::to_be_bytes(index));
+            }
+            RpcMessage::QueryLag { request_id, queries } => {
+                put(40, &[*request_id]);
+                put_lag_queries(&mut out, queries);
+            }
+            RpcMessage::LagResults { request_id, results } => {
+                put(41, &[*request_id]);
+                put_lag_results(&mut out, results);
+            }
+            RpcMessage::QueryStatus { request_id, query } => {
+                put(42, &[*request_id]);
+                put_payload(&mut out, query);
+            }
+            RpcMessage::StatusReport { request_id, report } => {
+                put(43, &[*request_id]);
+                put_payload(&mut out, report);
             }
             RpcMessage::Audit(events) => {
                 put(21, &[]);
@@ -340,6 +357,10 @@ impl RpcMessage {
                 let results = r.list(KEY_BYTES + CODE_BYTES, |r| Ok((take_key(r)?, take_code(r)?)))?;
                 r.end().map(|()| RpcMessage::WriteMarkersResponse { request_id, results })
             }
+            40 => Ok(RpcMessage::QueryLag { request_id: r.u64()?, queries: take_lag_queries(r)? }),
+            41 => Ok(RpcMessage::LagResults { request_id: r.u64()?, results: take_lag_results(r)? }),
+            42 => Ok(RpcMessage::QueryStatus { request_id: r.u64()?, query: take_payload(bytes, r)? }),
+            43 => Ok(RpcMessage::StatusReport { request_id: r.u64()?, report: take_payload(bytes, r)? }),
             21 => {
                 let events = r.list(EVENT_BYTES_MIN, |r| {
                     let (time_ms, bytes) = (r.i64()?.max(0), r.u32()? as usize);
@@ -350,6 +371,18 @@ impl RpcMessage {
             _ => Err(Malformed::Range),
         }
     }
+}
+
+fn put_payload(out: &mut Vec<u8>, payload: &[u8]) {
+    out.extend_from_slice(&(payload.len() as u32).to_be_bytes());
+    out.extend_from_slice(payload);
+}
+
+/// Reads the rest of `message`.
+fn take_payload(message: &Bytes, mut r: Reader<'_>) -> Result<Bytes, Malformed> {
+    let len = r.u32()? as usize;
+    let payload = message.slice_ref(r.bytes(len)?);
+    r.end().map(|()| payload)
 }
 
 fn take_code(r: &mut Reader<'_>) -> Result<ErrorCode, Malformed> {
@@ -363,6 +396,7 @@ mod tests {
     use super::*;
     use crate::base::{Offset, PartitionKey, TopicId};
     use crate::metadata::MetadataRecord;
+    use crate::node::peers::lag_query::{FirstUnread, LagQuery, LagResult};
 
     #[test]
     fn messages_round_trip_and_truncated_ones_are_rejected() {
@@ -398,7 +432,18 @@ mod tests {
             committed: true,
             transaction_version: 2,
         };
+        let unread = Some(FirstUnread { offset: Offset(4), timestamp_ms: 1_000 });
         let mut messages = vec![
+            RpcMessage::QueryLag {
+                request_id: 2,
+                queries: vec![LagQuery { key, committed: 3, cached: unread }],
+            },
+            RpcMessage::LagResults {
+                request_id: 2,
+                results: vec![LagResult { lag: Some(5), unread }, LagResult::default()],
+            },
+            RpcMessage::QueryStatus { request_id: 2, query: Bytes::from_static(b"{}") },
+            RpcMessage::StatusReport { request_id: 2, report: Bytes::new() },
             RpcMessage::DescribeQuorum { request_id: 6 },
             RpcMessage::Progress(MetadataProgress {
                 node: NodeId(2),

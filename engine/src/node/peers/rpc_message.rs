@@ -26,13 +26,17 @@
 //! | 26 | `Diverged` | u64 index of the receiver's last committed entry; from protocol version 4 |
 //! | 32 | `DiskFull` | none; from protocol version 4 |
 //! | 35, 36 | `VerifyLog`, `LogVerified` | see [`VerifyLogRequest`]; between any cores, from protocol version 4 |
+//! | 40, 41 | `QueryLag`, `LagResults` | u64 request id · list of [queries or results](super::lag_query); between any cores, from protocol version 6 |
+//! | 42, 43 | `QueryStatus`, `StatusReport` | u64 request id · u32 length, bytes; from protocol version 6 |
 //!
 //! Messages 17 to 20 go between any cores from protocol version 5.
 //!
 //! Proposal results: 1 committed, 2 stale, 3 not the leader, 4 in doubt, 5 refused.
 
+use bytes::Bytes;
 use wire::ErrorCode;
 
+use super::lag_query::{LagQuery, LagResult};
 use super::log_report::LogReports;
 use crate::base::{NodeId, PartitionKey};
 use crate::controller::EpochAndLogEnd;
@@ -123,6 +127,14 @@ pub enum RpcMessage {
     WriteMarkers { request_id: u64, marker: Marker, keys: Vec<PartitionKey> },
     /// The result of a `WriteMarkers` for each partition.
     WriteMarkersResponse { request_id: u64, results: MarkerResults },
+    /// Asks the leader of some partitions for the lag of committed offsets.
+    QueryLag { request_id: u64, queries: Vec<LagQuery> },
+    /// The result of each query of a `QueryLag`, in request order.
+    LagResults { request_id: u64, results: Vec<LagResult> },
+    /// Asks for the receiver's status, for the sender's admin pages.
+    QueryStatus { request_id: u64, query: Bytes },
+    /// The response to a `QueryStatus`. It is empty if the sender is starting or busy.
+    StatusReport { request_id: u64, report: Bytes },
     /// Forwards audit events to the leader of the audit topic.
     Audit(Vec<AuditEvent>),
 }

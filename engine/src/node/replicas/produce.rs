@@ -36,7 +36,14 @@ impl<R: Runtime> ReplicaManager<R> {
                     Err(AppendError::Producer(ProducerError::Unverified { producer }))
                 }
             };
-        appended.map_err(|error| self.client_append_error(key, error))
+        let appended = appended.map_err(|error| self.client_append_error(key, error))?;
+        let is_duplicate = appended.original_timestamp.is_some();
+        if !is_duplicate {
+            let records = appended.end.0.abs_diff(appended.base_offset.0);
+            self.context.counters.produce_records.add(records);
+            self.context.traffic.add_produced(key.topic, records, batch.len() as u64);
+        }
+        Ok(appended)
     }
 
     /// Completes a produce request once its appends satisfy its `acks` setting.

@@ -167,6 +167,7 @@ impl<R: Runtime> ReplicaManager<R> {
     }
 
     pub(super) fn add_replicated_bytes(&self, more: ReplicatedBytes) {
+        self.context.counters.replication_bytes_out.add(more.lent + more.copied);
         self.replicated_bytes
             .update(|sum| ReplicatedBytes { lent: sum.lent + more.lent, copied: sum.copied + more.copied });
     }

@@ -80,6 +80,7 @@ pub(crate) fn respond<R: Runtime>(
         let mut filled = targets.iter().filter(|t| t.bytes > 0);
         Reply::with_records(call.out.buffers(), writer, leases, |_| {
             let target = filled.next().expect("one partition per splice");
+            core.context.traffic.add_fetched(target.key.topic, target.bytes as u64);
             pieces[target.pieces.clone()].iter()
         })
     };

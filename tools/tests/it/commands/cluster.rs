@@ -67,11 +67,8 @@ fn a_broker_that_is_out_of_reach_is_told_to_people_scripts_and_alarms() {
             "{health}"
         );
         let home = page(admin, "/");
-        assert!(home.contains("(this broker)") && home.contains("<td>offline<td>0<td>3<td>0\n"), "{home}");
-        assert!(
-            home.contains("under-replicated partitions: 3</p>") && home.contains("<td>orders/2<td>"),
-            "{home}"
-        );
+        assert!(home.contains("Broker 3 is offline"), "{home}");
+        assert!(home.contains("3 partitions are below min.insync.replicas"), "{home}");
     }
     // One of three can change nothing, and says so.
     drop(worlds.pop());

@@ -1,0 +1,89 @@
+//! The admin endpoint's socket and threads. Each thread serves one request at a time, with a deadline.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use auth::rustls::{ServerConnection, StreamOwned};
+
+use super::http;
+use super::routes::Routes;
+use crate::tls::ReloadableTls;
+
+/// How long a client may take to send its request, or stall while it reads the response.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A browser opens up to six connections and may leave them idle. Health probes must still get through.
+const THREADS: usize = 8;
+
+/// The pause after a failed `accept`, for example when the process is out of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);
+
+/// A listening admin endpoint. Dropping it closes the port and ends the threads.
+#[derive(Debug)]
+pub struct AdminListener {
+    socket: Arc<TcpListener>,
+    address: SocketAddr,
+}
+
+impl AdminListener {
+    /// Starts serving, over HTTPS if there are `keys`.
+    ///
+    /// # Errors
+    /// Fails if the address cannot be bound or a thread cannot be started.
+    pub fn bind(
+        address: SocketAddr,
+        keys: Option<Arc<ReloadableTls>>,
+        routes: Routes,
+    ) -> io::Result<AdminListener> {
+        let (socket, routes) = (Arc::new(TcpListener::bind(address)?), Arc::new(routes));
+        let listener = AdminListener { address: socket.local_addr()?, socket };
+        for _ in 0..THREADS {
+            let (socket, keys, routes) = (Arc::downgrade(&listener.socket), keys.clone(), routes.clone());
+            std::thread::Builder::new()
+                .name("admin".to_owned())
+                .spawn(move || accept(&socket, keys.as_deref(), &routes))?;
+        }
+        Ok(listener)
+    }
+
+    /// The bound address.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+}
+
+impl Drop for AdminListener {
+    fn drop(&mut self) {
+        // This wakes the threads that are blocked in `accept`.
+        let _ = socket2::SockRef::from(&*self.socket).shutdown(Shutdown::Both);
+    }
+}
+
+fn accept(socket: &Weak<TcpListener>, keys: Option<&ReloadableTls>, routes: &Routes) {
+    while let Some(accepted) = socket.upgrade().map(|socket| socket.accept()) {
+        match accepted {
+            // An error affects only that client.
+            Ok((client, _)) => drop(serve(client, keys, routes)),
+            Err(_) => std::thread::sleep(ACCEPT_BACKOFF),
+        }
+    }
+}
+
+fn serve(mut client: TcpStream, keys: Option<&ReloadableTls>, routes: &Routes) -> io::Result<()> {
+    client.set_read_timeout(Some(CLIENT_TIMEOUT))?;
+    client.set_write_timeout(Some(CLIENT_TIMEOUT))?;
+    let Some(keys) = keys else { return exchange(&mut client, routes) };
+    let tls = ServerConnection::new(keys.current()).map_err(io::Error::other)?;
+    let mut client = StreamOwned::new(tls, http::DeadlineStream::new(client, CLIENT_TIMEOUT));
+    exchange(&mut client, routes)?;
+    client.conn.send_close_notify();
+    client.flush()
+}
+
+fn exchange(client: &mut (impl Read + Write), routes: &Routes) -> io::Result<()> {
+    let request = http::read(client, CLIENT_TIMEOUT)?;
+    routes.respond(&request)?.write(client, &request)
+}
