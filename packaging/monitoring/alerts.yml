@@ -7,8 +7,8 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Broker {{ $labels.instance }} is unreachable"
-          description: "Check the broker log with journalctl -u ringlog."
+          summary: "Broker {{ $labels.instance }} is unreachable or still starting"
+          description: "See /health on the admin endpoint, or the broker log with journalctl -u ringlog."
       - alert: RinglogOffline
         expr: max by (instance) (ringlog_offline) > 0
         for: 10s
@@ -16,6 +16,13 @@ groups:
         annotations:
           summary: "Broker {{ $labels.instance }} cannot write its journal and is rejecting produce requests"
           description: "See /health on the admin endpoint for the cause. Reads still work, and writes resume automatically when the disk is writable again."
+      - alert: RinglogLogDirOffline
+        expr: ringlog_log_dir_offline > 0
+        for: 10s
+        labels: { severity: critical }
+        annotations:
+          summary: "Log directory {{ $labels.log_dir }} of {{ $labels.instance }} has failed"
+          description: "Its replicas are offline. See /health on the admin endpoint for the cause, then replace the disk."
       - alert: RinglogPartitionsOffline
         expr: sum by (instance) (ringlog_partitions_offline + ringlog_partitions_fenced) > 0
         for: 1m
@@ -84,7 +91,7 @@ groups:
           summary: "The wall clock of {{ $labels.instance }} jumped; time-based retention is ignoring the jump"
           description: "If the new time is correct, run ringlog clock accept. Otherwise correct the system clock."
       - alert: RinglogGroupBehind
-        expr: max by (instance, group, topic) (ringlog_group_lag_seconds) > 300
+        expr: max by (job, group, topic) (ringlog_group_topic_lag_seconds) > 300
         for: 10m
         labels: { severity: warning }
         annotations:
