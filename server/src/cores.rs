@@ -85,10 +85,16 @@ impl CpuCapacity {
     /// What the kernel does not say is as much as the process's own `cpus`.
     fn look(cpus: usize) -> CpuCapacity {
         CpuCapacity {
-            online: glommio::CpuSet::online().map_or(cpus, |set| set.len()),
+            online: online_cpus().unwrap_or(cpus),
             time: std::thread::available_parallelism().map_or(cpus, NonZero::get),
         }
     }
+}
+
+fn online_cpus() -> Option<usize> {
+    let list = std::fs::read_to_string("/sys/devices/system/cpu/online").ok()?;
+    let CpuSelection::These(cpus) = CpuSelection::parse(&list)? else { return None };
+    Some(cpus.len())
 }
 
 /// The executors of a process that may use the CPUs `ours`.

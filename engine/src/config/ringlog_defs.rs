@@ -13,7 +13,7 @@ const BYTES_MAX: i64 = 1 << 40;
 
 fn refuse_no_address(value: &str) -> Option<&'static str> {
     (!value.is_empty() && peers::address(value).is_none())
-        .then_some("expected ADDRESS:PORT (0.0.0.0 for all interfaces), or PORT for loopback")
+        .then_some("expected HOST:PORT (0.0.0.0 for all interfaces), or PORT for loopback")
 }
 
 fn refuse_short_secret(value: &str) -> Option<&'static str> {
@@ -28,7 +28,7 @@ pub(super) const DEFS: &[Def] = &[
         "admin.listen",
         Kind::Text,
         Some(""),
-        "Address of the admin HTTP server, which serves the metrics: ADDRESS:PORT, or a PORT such as \
+        "Address of the admin HTTP server, which serves the metrics: HOST:PORT, or a PORT such as \
          9644 for loopback only. Empty disables the server.",
     )
     .fixed()
@@ -39,6 +39,8 @@ pub(super) const DEFS: &[Def] = &[
     text("admin.ssl.truststore.location", None, "CA certificates for admin.listen. When set, clients must present a certificate issued by one of \
         these CAs."),
     secret("admin.ssl.truststore.password", "Password for admin.ssl.truststore.location."),
+    text("cluster.id", None, "The cluster ID that clients see; the variable CLUSTER_ID also sets it. It applies only when the \
+        cluster is created, so set it on all initial nodes. By default, an ID is generated."),
     // Kafka's `inter.broker.listener.name` picks one of the listeners that clients have, too. This port is none of them and
     // does not speak their protocol, so it has a name beside that one, which says the same to who knows Kafka; the secret is
     // shared as Kafka's `delegation.token.secret.key` is.
@@ -216,11 +218,12 @@ pub(super) const DEFS: &[Def] = &[
     .fixed(),
     Def::new(
         "server.ring",
-        Kind::Choice(&["auto", "plain", "glommio"]),
+        Kind::Choice(&["auto", "io_uring", "plain", "glommio", "epoll"]),
         Some("auto"),
-        "The io_uring setup of each core. `auto` uses Ringlog's own ring, and falls back to `plain` (the \
-         same ring without newer kernel features) before Linux 5.19 and to `glommio` (the runtime's \
-         rings) before 5.12. Force a fallback to work around a kernel bug or to compare performance.",
+        "The I/O backend. `auto` uses io_uring, and falls back to `epoll` with a warning if the kernel \
+         denies or lacks it. `io_uring` refuses to start instead. Both use `plain` (io_uring without newer \
+         features) before Linux 5.19 and `glommio` (that library's rings) before 5.12. Force a fallback to \
+         work around a kernel bug or to compare performance.",
     )
     .fixed(),
     Def::new(

@@ -1,5 +1,5 @@
-//! [`RingDisk`]: the engine's disk. Transfers and flushes are on the core's ring, what blocks in the kernel is on glommio's
-//! threads.
+//! [`RingDisk`]: the engine's disk. Reads, writes and flushes use the core's I/O backend. Other blocking calls run on
+//! helper threads.
 //!
 //! Neither an operation's deadline nor a caller that goes away takes its buffer from under the kernel.
 

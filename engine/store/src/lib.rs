@@ -1,9 +1,10 @@
-//! The engine's I/O layer: per-core executors on io_uring, and direct disk I/O. It contains no broker logic.
+//! The engine's I/O layer: per-core executors on io_uring or epoll, and direct disk I/O. It contains no broker logic.
 //!
 //! | Module | Purpose |
 //! |---|---|
 //! | [`runtime`] | starts executors |
-//! | `ring` | each core's io_uring instance and task scheduler, which run inside glommio |
+//! | `ring` | each core's I/O backend and task scheduler |
+//! | `rlimit` | raises resource limits |
 //! | [`large_pages`] | huge pages for I/O buffers |
 //! | [`fairness`] | makes busy tasks yield, so that the ring is polled |
 //! | [`offload`] | background threads for work that would stall an executor |
@@ -15,7 +16,7 @@
 //! | `chunk` | writable buffers and their immutable, shared form |
 //! | `boxes` | reusable reference-counted allocations |
 //! | `file` | an open file |
-//! | `transfers` | reads, writes and flushes on either kind of ring |
+//! | `transfers` | reads, writes and flushes on every backend |
 //! | `page_cache` | buffered reads that use idle CPU time |
 //! | `write_back` | detects when the kernel throttles buffered writes |
 //! | `in_place` | finds the part of a file whose overwrites become durable with any flush of the device |
@@ -24,6 +25,7 @@
 //! | `failpoint`, `faults` | crash and fault injection for tests; compiled out of releases |
 //! | `watchdog` | detects operations that exceed their deadline |
 //! | `blocking_fs` | calls that run on blocking threads, such as rename, list and directory fsync |
+//! | [`file_system`] | unsuitable file systems and mount options |
 //! | [`data_dir`] | the data directory lock and the direct I/O probe |
 //! | `read_only` | [`ReadOnlyDisk`]: reads a data directory without a runtime |
 //! | `dir_watch` | detects a removed or replaced data directory |
@@ -39,6 +41,7 @@
 pub mod clock;
 pub mod data_dir;
 pub mod fairness;
+pub mod file_system;
 pub mod heap;
 pub mod large_pages;
 pub mod lend;
@@ -60,6 +63,7 @@ mod page_cache;
 mod pool;
 mod read_only;
 mod ring;
+mod rlimit;
 mod transfers;
 mod watchdog;
 mod write_back;

@@ -1,7 +1,7 @@
 //! Starts executors, and reports why one does not start.
 //!
-//! glommio 0.9.0 is used unpatched: it starts the thread, pins it, and does what blocks. The broker's tasks are not its own, but
-//! run on the core's ring (`ring`), which on old kernels is glommio's ([`RingKind`]). What each guard answers:
+//! With io_uring, unpatched glommio 0.9.0 pins the thread and runs blocking calls, while the broker's tasks run on the
+//! core's own scheduler (`ring`). The epoll backend does not use glommio. These guards work around glommio's behavior:
 //!
 //! | guard | finding |
 //! |---|---|
@@ -11,30 +11,33 @@
 //! | limits and the system call are tried first | the crate panics, or ends the process, without io_uring |
 
 use std::future::Future;
+use std::io;
+use std::rc::Rc;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use glommio::{
-    BuilderErrorKind, GlommioError, LocalExecutorBuilder, Placement, PoolPlacement, ReactorErrorKind,
+    BuilderErrorKind, GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement,
+    ReactorErrorKind,
 };
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::Resource;
+use rustix::thread::{CpuSet, sched_setaffinity};
 
 use crate::memory::region_bytes;
 use crate::pool::{POOL_BYTES_MIN, Pool};
-use crate::ring::{self, PinnedSends, Ring, Sleep};
+use crate::ring::{self, BLOCKING_THREADS, PinnedSends, Ring, Sleep};
 use crate::watchdog::with_watch;
 
 pub use crate::ring::{
-    IoCounter, Readiness, RingKind, ZeroCopyMode, ZeroCopySender, spawn, zero_copy_pinned_bytes,
+    IoCounter, IoUringUnavailable, Readiness, RingKind, ZeroCopyMode, ZeroCopySender, probe_io_uring, spawn,
+    zero_copy_pinned_bytes,
 };
+pub use crate::rlimit::raise_limit;
 pub use async_task::Task;
 
 /// "Off": no executor runs that long without a visit to its rings.
 const PREEMPT_NEVER: Duration = Duration::from_secs(3600);
-
-/// Threads per executor for what blocks: names, small files, file-system syncs.
-const BLOCKING_THREADS: usize = 4;
 
 /// glommio refuses to start below this much lockable memory, in bytes.
 const MEMLOCK_MIN: u64 = 512 * 1024;
@@ -108,7 +111,7 @@ pub enum StartError {
     /// The memlock limit is below what the runtime needs.
     #[error(
         "the limit on locked memory is {limit} bytes and must be at least {needed}: raise it with `ulimit -l {}` \
-         (LimitMEMLOCK in a systemd unit, --ulimit memlock in docker)", needed / 1024
+         (LimitMEMLOCK in a systemd unit, --ulimit memlock in docker), or set server.ring=epoll", needed / 1024
     )]
     MemlockTooLow {
         /// The limit found, bytes.
@@ -116,22 +119,9 @@ pub enum StartError {
         /// The limit needed, bytes.
         needed: u64,
     },
-    /// The kernel knows io_uring but does not let us use it.
-    #[error(
-        "io_uring is not permitted (errno {errno}): set /proc/sys/kernel/io_uring_disabled to 0, or run \
-         the container with a seccomp profile that allows io_uring_setup, io_uring_enter and \
-         io_uring_register"
-    )]
-    IoUringForbidden {
-        /// EPERM or EACCES.
-        errno: i32,
-    },
-    /// The kernel has no io_uring.
-    #[error("this kernel has no io_uring (errno {errno}): Linux 5.8 or later is needed")]
-    IoUringMissing {
-        /// ENOSYS or what else it said.
-        errno: i32,
-    },
+    /// The requested backend needs io_uring.
+    #[error("{0}; to run without io_uring, set server.ring=epoll")]
+    IoUring(IoUringUnavailable),
     /// There is no such CPU.
     #[error(
         "CPU {cpu} does not exist or is not available to this process: choose from the CPUs that `nproc` \
@@ -191,53 +181,24 @@ where
     F: Future<Output = T> + 'static,
     T: Send + 'static,
 {
-    if !ring::is_linked() {
-        return Err(StartError::Other("this program was linked without --wrap (`store::ring`)".to_owned()));
-    }
-    check_limits()?;
-    let pool_bytes = settings.pool_bytes.max(POOL_BYTES_MIN).next_multiple_of(engine::io::IO_BYTES_MAX);
-    let placement = match settings.cpu {
-        Cpu::Pinned(cpu) => Placement::Fixed(cpu),
-        Cpu::Unbound => Placement::Unbound,
-    };
-    let builder = LocalExecutorBuilder::new(placement)
-        .name(&settings.name)
-        .io_memory(GUEST_MEMORY)
-        .preempt_timer(PREEMPT_NEVER)
-        .blocking_thread_pool_placement(PoolPlacement::Unbound(BLOCKING_THREADS));
-    let builder = match settings.ring {
-        RingKind::Glommio => builder.io_memory(region_bytes(pool_bytes)).ring_depth(GLOMMIO_RING_DEPTH),
-        RingKind::Own | RingKind::Plain => builder,
-    };
     let (report, reported) = mpsc::channel();
     let thread = std::thread::Builder::new()
-        .name(settings.name)
+        .name(settings.name.clone())
         .spawn(move || {
-            let executor = match builder.make() {
-                Ok(executor) => executor,
-                Err(error) => {
-                    let _ = report.send(Err(typed(&error)));
-                    return None;
-                }
+            let prepared = prepare_thread(&settings);
+            let _ = report.send(prepared.as_ref().map(|(.., info)| *info).map_err(Clone::clone));
+            let (glommio, ring, _) = prepared.ok()?;
+            // Boxed, because each move of a broker's large main future would take stack space.
+            let main = Box::pin(async move { with_watch(main()).await });
+            let value = match &glommio {
+                Some(glommio) => glommio.run(ring::host(main)),
+                None => ring.block_on(main),
             };
-            // `make` has pinned this thread. Allocate only now, so that the ring and the pool are on its NUMA node.
-            let pinned = PinnedSends::new(settings.zero_copy, pool_bytes);
-            let opened = Ring::open(settings.ring, settings.busy_poll, pinned)
-                .and_then(|ring| Pool::make(pool_bytes, &ring).map(|registered| (ring, registered)));
-            let (ring, registered) = match opened {
-                Ok(opened) => opened,
-                Err(error) => {
-                    let _ = report.send(Err(StartError::Other(error.to_string())));
-                    return None;
-                }
-            };
-            let _ = report.send(Ok(ExecutorInfo { pool_bytes, registered, ring: ring.kind() }));
-            let value = executor.run(ring::host(async move { with_watch(main()).await }));
             Pool::abandon();
             ring.end(DISK_WAIT);
             Some(value)
         })
-        .map_err(|e| StartError::Other(e.to_string()))?;
+        .map_err(other)?;
     match reported.recv() {
         Ok(Ok(started)) => Ok(Executor { thread, started }),
         Ok(Err(error)) => Err(error),
@@ -245,57 +206,87 @@ where
     }
 }
 
-/// What must hold before glommio may be touched, because it panics where these do not.
-fn check_limits() -> Result<(), StartError> {
-    let limit = raise_limit(Resource::Memlock).unwrap_or(u64::MAX);
-    if limit < MEMLOCK_MIN {
-        return Err(StartError::MemlockTooLow { limit, needed: MEMLOCK_MIN });
+/// Pins this thread and then creates its ring and pool, so that they are on its NUMA node.
+fn prepare_thread(
+    settings: &ExecutorSettings,
+) -> Result<(Option<LocalExecutor>, Rc<Ring>, ExecutorInfo), StartError> {
+    let pool_bytes = settings.pool_bytes.max(POOL_BYTES_MIN).next_multiple_of(engine::io::IO_BYTES_MAX);
+    let open =
+        || Ring::open(settings.ring, settings.busy_poll, PinnedSends::new(settings.zero_copy, pool_bytes));
+    let (glommio, ring) = if settings.ring == RingKind::Epoll {
+        pin_thread(settings.cpu)?;
+        (None, open().map_err(other)?)
+    } else {
+        (Some(start_glommio(settings, pool_bytes)?), open().map_err(io_uring_error)?)
+    };
+    let registered = Pool::make(pool_bytes, &ring).map_err(other)?;
+    let info = ExecutorInfo { pool_bytes, registered, ring: ring.kind() };
+    Ok((glommio, ring, info))
+}
+
+fn pin_thread(cpu: Cpu) -> Result<(), StartError> {
+    let Cpu::Pinned(cpu) = cpu else { return Ok(()) };
+    let mut cpus = CpuSet::new();
+    if cpu < CpuSet::MAX_CPU {
+        cpus.set(cpu);
     }
-    match try_io_uring() {
-        0 => Ok(()),
-        errno @ (libc::EPERM | libc::EACCES) => Err(StartError::IoUringForbidden { errno }),
-        errno => Err(StartError::IoUringMissing { errno }),
+    sched_setaffinity(None, &cpus).map_err(|_| StartError::NoSuchCpu { cpu })
+}
+
+/// Creates glommio's executor, which pins this thread.
+fn start_glommio(settings: &ExecutorSettings, pool_bytes: usize) -> Result<LocalExecutor, StartError> {
+    check_glommio_requirements()?;
+    let placement = match settings.cpu {
+        Cpu::Pinned(cpu) => Placement::Fixed(cpu),
+        Cpu::Unbound => Placement::Unbound,
+    };
+    let mut builder = LocalExecutorBuilder::new(placement)
+        .name(&settings.name)
+        .io_memory(GUEST_MEMORY)
+        .preempt_timer(PREEMPT_NEVER)
+        .blocking_thread_pool_placement(PoolPlacement::Unbound(BLOCKING_THREADS));
+    if settings.ring == RingKind::Glommio {
+        builder = builder.io_memory(region_bytes(pool_bytes)).ring_depth(GLOMMIO_RING_DEPTH);
+    }
+    builder.make().map_err(glommio_error)
+}
+
+/// glommio panics or hangs if one of these is not met.
+fn check_glommio_requirements() -> Result<(), StartError> {
+    if !ring::is_linked() {
+        return Err(other("this program was linked without --wrap (`store::ring`)"));
+    }
+    probe_io_uring().map_err(StartError::IoUring)?;
+    match raise_limit(Resource::Memlock) {
+        Some(limit) if limit < MEMLOCK_MIN => Err(StartError::MemlockTooLow { limit, needed: MEMLOCK_MIN }),
+        _ => Ok(()),
     }
 }
 
-/// Raises a limit of this process as far as it may go by itself. What it is then; `None` is no limit.
-pub fn raise_limit(resource: Resource) -> Option<u64> {
-    let limit = getrlimit(resource);
-    if limit.current.is_some() && limit.current != limit.maximum {
-        // Best effort: what is there counts.
-        let _ = setrlimit(resource, Rlimit { current: limit.maximum, maximum: limit.maximum });
-    }
-    getrlimit(resource).current
-}
-
-/// Sets up the smallest ring and closes it; 0 or the errno.
-#[must_use]
-pub fn try_io_uring() -> i32 {
-    // `struct io_uring_params`: 30 words, all zero for a plain ring.
-    let mut params = [0_u32; 30];
-    // SAFETY: the kernel reads and writes one `io_uring_params` (120 bytes), which `params` is.
-    let ring = unsafe { libc::syscall(libc::SYS_io_uring_setup, 1_u32, params.as_mut_ptr()) };
-    if ring < 0 {
-        return std::io::Error::last_os_error().raw_os_error().unwrap_or(libc::ENOSYS);
-    }
-    // SAFETY: the descriptor was just returned to us and has no other owner.
-    drop(unsafe { <std::os::fd::OwnedFd as std::os::fd::FromRawFd>::from_raw_fd(ring as i32) });
-    0
-}
-
-fn typed(error: &GlommioError<()>) -> StartError {
+fn glommio_error(error: GlommioError<()>) -> StartError {
     match error {
         GlommioError::ReactorError(ReactorErrorKind::MemLockLimit(limit, needed)) => {
-            StartError::MemlockTooLow { limit: *limit, needed: *needed }
+            StartError::MemlockTooLow { limit, needed }
         }
         GlommioError::BuilderError(BuilderErrorKind::NonExistentCpus { cpu }) => {
-            StartError::NoSuchCpu { cpu: *cpu }
+            StartError::NoSuchCpu { cpu }
         }
-        GlommioError::IoError(e) if matches!(e.raw_os_error(), Some(libc::EPERM | libc::EACCES)) => {
-            StartError::IoUringForbidden { errno: e.raw_os_error().unwrap_or(libc::EPERM) }
-        }
-        other => StartError::Other(other.to_string()),
+        GlommioError::IoError(error) => io_uring_error(error),
+        error => other(error),
     }
+}
+
+fn io_uring_error(error: io::Error) -> StartError {
+    match error.raw_os_error() {
+        Some(errno @ (libc::EPERM | libc::EACCES | libc::ENOMEM)) => {
+            StartError::IoUring(IoUringUnavailable { errno })
+        }
+        _ => other(error),
+    }
+}
+
+fn other(error: impl ToString) -> StartError {
+    StartError::Other(error.to_string())
 }
 
 #[cfg(test)]
@@ -304,9 +295,11 @@ mod tests {
 
     #[test]
     fn a_cpu_that_does_not_exist_is_a_typed_error() {
-        let settings = ExecutorSettings { cpu: Cpu::Pinned(9999), ..ExecutorSettings::default() };
-        let error = start(settings, || async {}).err();
-        assert_eq!(error, Some(StartError::NoSuchCpu { cpu: 9999 }));
+        for ring in RingKind::available() {
+            let settings = ExecutorSettings { cpu: Cpu::Pinned(9999), ring, ..ExecutorSettings::default() };
+            let error = start(settings, || async {}).err();
+            assert_eq!(error, Some(StartError::NoSuchCpu { cpu: 9999 }));
+        }
     }
 
     #[test]

@@ -11,20 +11,18 @@ use std::rc::Rc;
 use engine::io::BLOCK;
 use glommio::GlommioError;
 use glommio::io::{DmaFile, OpenOptions};
-use io_uring::types::{Fd, FsyncFlags};
-use io_uring::{opcode, squeue};
 use rustix::fs::{FallocateFlags, Mode, OFlags};
 
 use crate::blocking_fs;
 use crate::chunk::{Buf, Chunk};
 use crate::file::File;
 use crate::memory::Memory;
-use crate::ring::{InFlightGuard, Ring, RingKind, blocking, unattended};
+use crate::ring::{FileOp, InFlightGuard, Ring, RingKind, blocking, unattended};
 
 /// A file for direct transfers.
 #[derive(Debug)]
 pub(crate) enum DirectFile {
-    /// On the core's own ring.
+    /// On the core's own io_uring or I/O threads.
     Own(OwnedFd, Rc<Ring>),
     /// On glommio's.
     Glommio(Rc<DmaFile>),
@@ -90,19 +88,21 @@ fn plain(error: GlommioError<()>) -> io::Error {
 }
 
 impl File {
-    /// Has the core's own ring do something, with memory that is `held` meanwhile. What it comes to, and the memory.
+    /// Runs an operation on this file, and returns its result together with `held`.
     ///
     /// # Safety
-    /// Besides this file the entry points to what is `held` alone, which stays where it is when it moves.
+    /// `held` must own the operation's buffer, as described for [`Ring::run`].
     async unsafe fn run<H: Unpin + 'static>(
         &self,
         ring: &Rc<Ring>,
-        entry: squeue::Entry,
+        op: FileOp,
         held: H,
     ) -> io::Result<(usize, H)> {
         // SAFETY: the caller's promise; the file stays open with what is held.
-        let (result, (held, ..)) =
-            unsafe { ring.run(entry, (held, self.clone(), InFlightGuard::begin())) }.await;
+        let (result, (held, ..)) = unsafe {
+            ring.run(self.inner.fd().as_raw_fd(), op, (held, self.clone(), InFlightGuard::begin()))
+        }
+        .await;
         let value = usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result))?;
         Ok((value, held))
     }
@@ -110,14 +110,11 @@ impl File {
     /// How many bytes were written.
     pub(crate) async fn write_at(&self, at: u64, chunk: Chunk) -> io::Result<usize> {
         match self.inner.direct() {
-            DirectFile::Own(file, ring) => {
-                let (data, len, target) = (chunk.as_ptr(), chunk.len() as u32, Fd(file.as_raw_fd()));
-                let entry = match chunk.memory().registered_as() {
-                    Some(piece) => opcode::WriteFixed::new(target, data, len, piece).offset(at).build(),
-                    None => opcode::Write::new(target, data, len).offset(at).build(),
-                };
-                // SAFETY: the entry points into the chunk, whose memory does not move and which nobody writes to.
-                Ok(unsafe { self.run(ring, entry, chunk) }.await?.0)
+            DirectFile::Own(_, ring) => {
+                let registered = chunk.memory().registered_as();
+                let write = FileOp::Write { at, data: chunk.as_ptr(), len: chunk.len() as u32, registered };
+                // SAFETY: a chunk's memory is immutable and does not move.
+                Ok(unsafe { self.run(ring, write, chunk) }.await?.0)
             }
             DirectFile::Glommio(file) => {
                 let file = file.clone();
@@ -138,14 +135,11 @@ impl File {
     /// Up to `len` bytes, which `buf` has room for.
     pub(crate) async fn read_at(&self, at: u64, len: usize, mut buf: Buf) -> io::Result<Chunk> {
         match self.inner.direct() {
-            DirectFile::Own(file, ring) => {
-                let (into, target) = (buf.as_mut_ptr(), Fd(file.as_raw_fd()));
-                let entry = match buf.memory.registered_as() {
-                    Some(piece) => opcode::ReadFixed::new(target, into, len as u32, piece).offset(at).build(),
-                    None => opcode::Read::new(target, into, len as u32).offset(at).build(),
-                };
-                // SAFETY: the entry points into the buffer, whose memory does not move; it has `len` bytes, and nobody else has it.
-                let (read, buf) = unsafe { self.run(ring, entry, buf) }.await?;
+            DirectFile::Own(_, ring) => {
+                let registered = buf.memory.registered_as();
+                let op = FileOp::Read { at, into: buf.as_mut_ptr(), len: len as u32, registered };
+                // SAFETY: the buffer has one owner and at least `len` bytes, and its memory does not move.
+                let (read, buf) = unsafe { self.run(ring, op, buf) }.await?;
                 Ok(Chunk::sealed(buf, read))
             }
             DirectFile::Glommio(file) => {
@@ -166,10 +160,9 @@ impl File {
     /// `fdatasync`.
     pub(crate) async fn flush(&self) -> io::Result<()> {
         match self.inner.direct() {
-            DirectFile::Own(file, ring) => {
-                let flush = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC).build();
-                // SAFETY: it points to nothing.
-                unsafe { self.run(ring, flush, ()) }.await.map(drop)
+            DirectFile::Own(_, ring) => {
+                // SAFETY: the operation has no buffer.
+                unsafe { self.run(ring, FileOp::Flush, ()) }.await.map(drop)
             }
             DirectFile::Glommio(file) => {
                 let file = file.clone();
@@ -181,10 +174,9 @@ impl File {
     /// Allocates the bytes `from..len`.
     pub(crate) async fn allocate(&self, from: u64, len: u64) -> io::Result<()> {
         match self.inner.direct() {
-            DirectFile::Own(file, ring) => {
-                let allocate = opcode::Fallocate::new(Fd(file.as_raw_fd()), len - from).offset(from).build();
-                // SAFETY: it points to nothing.
-                unsafe { self.run(ring, allocate, ()) }.await.map(drop)
+            DirectFile::Own(_, ring) => {
+                // SAFETY: the operation has no buffer.
+                unsafe { self.run(ring, FileOp::Allocate { at: from, len: len - from }, ()) }.await.map(drop)
             }
             // glommio can allocate only from the start of a file.
             DirectFile::Glommio(_) if from > 0 => {

@@ -10,7 +10,7 @@ const CUT: usize = 2 * 2 * 1024 * 1024;
 #[test]
 fn a_pool_is_filled_with_large_pages_that_the_rest_of_the_process_may_not_have() {
     disable_transparent_huge_pages(true).unwrap();
-    for ring in RingKind::ALL {
+    for ring in RingKind::available() {
         let settings = ExecutorSettings { ring, ..ExecutorSettings::default() };
         let (pool_bytes, before) = (settings.pool_bytes, filled_bytes());
         let filled = start(settings, || async { filled_bytes() }).unwrap().join().unwrap() - before;

@@ -222,6 +222,7 @@ impl StartingBroker {
         match self.found.try_recv() {
             Ok((address, admin, at)) => {
                 (broker.address, broker.admin, broker.ready) = (address, admin, at - self.begun);
+                super::io_backend::show_fallback_warning(&broker.said());
                 Ok(true)
             }
             Err(TryRecvError::Empty) if Instant::now() < deadline => Ok(false),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::report::Run;
-use crate::report::data::{DurabilityMode, Origin, Verdict};
+use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode, Origin, Verdict};
 use crate::report::json::RunReport;
 
 /// Settings that are new in each run and say nothing about it.
@@ -120,7 +120,15 @@ fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
     ];
     let mut fields: BTreeMap<_, _> =
         counts.iter().filter_map(|(name, count)| Some((name.to_string(), (*count)?.to_string()))).collect();
-    let machines = remote.iter().flat_map(|cluster| &cluster.brokers).flat_map(|broker| &broker.machine);
+    // Reports that do not name the backend of a Ringlog broker predate the epoll backend.
+    let remote_brokers = || remote.iter().flat_map(|cluster| &cluster.brokers);
+    if report.broker.buffers != BufferMode::Unknown || remote_brokers().any(|broker| broker.machine.is_some())
+    {
+        let uses_epoll = report.broker.uses_epoll()
+            || remote_brokers().any(|broker| broker.io_backend.as_deref() == Some(BrokerFacts::EPOLL));
+        fields.insert("I/O backend".to_string(), if uses_epoll { "epoll" } else { "io_uring" }.to_string());
+    }
+    let machines = remote_brokers().flat_map(|broker| &broker.machine);
     let hardware = distinct(machines.map(|machine| machine.hardware_id.clone()));
     fields.extend((!hardware.is_empty()).then(|| ("broker hardware".to_string(), hardware.join("+"))));
     fields
@@ -262,7 +270,7 @@ pub(super) fn facts(runs: &[Run]) -> BTreeMap<String, BTreeSet<String>> {
             "broker cores".to_string(),
             broker.cores.iter().map(u32::to_string).collect::<Vec<_>>().join(","),
         );
-        add("broker buffers".to_string(), broker.buffers.word().to_string());
+        add("broker buffers".to_string(), broker.buffers_text().to_string());
         add("durability".to_string(), durability.displayed().to_string());
         if let Ok(Value::Object(fields)) = serde_json::to_value(machine) {
             for (name, value) in fields {
@@ -303,6 +311,18 @@ mod tests {
             assert_eq!(mismatches(&[&base, &other]).blocking.len(), blocking, "{name}");
             assert_eq!(series_key(&base.document) == series_key(&other.document), blocking == 0, "{name}");
         }
+    }
+
+    #[test]
+    fn a_fallback_to_epoll_warns_and_an_older_report_counts_as_io_uring() {
+        let [old, io_uring, epoll] = [None, Some("io_uring"), Some("epoll")].map(|backend| {
+            let mut run = sample::run(7);
+            run.document.broker.io_backend = backend.map(str::to_string);
+            run
+        });
+        assert_eq!(series_key(&old.document), series_key(&io_uring.document));
+        let found = mismatches(&[&old, &epoll]);
+        assert!(found.blocking.is_empty() && found.tolerated[0].contains("I/O backend"), "{found:?}");
     }
 
     #[test]

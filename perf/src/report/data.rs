@@ -306,7 +306,7 @@ impl DurabilityMode {
 pub enum BufferMode {
     /// Registered: the kernel pinned them once.
     Registered,
-    /// Not registered: the memlock limit is too small.
+    /// Not registered: the memlock limit is too small, or the broker uses epoll.
     Unregistered,
     /// Not our broker.
     Unknown,
@@ -342,6 +342,8 @@ pub struct BrokerFacts {
     pub pool_bytes: Option<u64>,
     /// Whether its buffers were registered.
     pub buffers: BufferMode,
+    /// The I/O backend of a local broker, such as `io_uring` or `epoll`.
+    pub io_backend: Option<String>,
     /// Time from start to the `ready` line, in milliseconds.
     pub ready_ms: Option<f64>,
     /// What its own clocks said of the window; `None` unless it has an admin endpoint that we know.
@@ -354,6 +356,19 @@ impl BrokerFacts {
     /// The name of a broker that could not be identified.
     pub const UNKNOWN: &str = "unknown";
 
+    /// The name of the I/O backend that does not use io_uring.
+    pub const EPOLL: &str = "epoll";
+
+    /// Whether the broker ran without io_uring.
+    pub fn uses_epoll(&self) -> bool {
+        self.io_backend.as_deref() == Some(Self::EPOLL)
+    }
+
+    /// The buffer mode as displayed. On epoll, the memlock limit is not the reason for it.
+    pub fn buffers_text(&self) -> &'static str {
+        if self.uses_epoll() { "unregistered" } else { self.buffers.word() }
+    }
+
     /// What is known of a broker that this run did not start.
     pub fn foreign(address: impl Into<String>) -> Self {
         Self {
@@ -365,6 +380,7 @@ impl BrokerFacts {
             rss_bytes_max: None,
             pool_bytes: None,
             buffers: BufferMode::Unknown,
+            io_backend: None,
             ready_ms: None,
             stages: None,
             backlog: None,

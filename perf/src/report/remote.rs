@@ -49,6 +49,8 @@ pub struct RemoteBroker {
     pub admin: Option<String>,
     /// Product and version, for example `ringlog 0.1.0 (a1b2c3d)`.
     pub version: Option<String>,
+    /// Its I/O backend, such as `io_uring` or `epoll`.
+    pub io_backend: Option<String>,
     /// Its hardware.
     pub machine: Option<MachineFingerprint>,
     /// CPU time of its process during the measurement.
@@ -109,6 +111,7 @@ impl RemoteBroker {
     pub(super) fn sentence(&self) -> Option<String> {
         let parts = [
             self.version.clone(),
+            self.io_backend.clone(),
             self.machine.as_ref().map(MachineFingerprint::size),
             Some(format!("busiest core {}", units::percent(self.busiest_core()?))),
             self.written_mb_per_s().map(|rate| format!("disk {} MB/s", units::significant(rate))),

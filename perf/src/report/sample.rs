@@ -161,6 +161,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             rss_bytes_max: Some(71 << 20),
             pool_bytes: Some(64 << 20),
             buffers: BufferMode::Unregistered,
+            io_backend: Some("io_uring".to_string()),
             ready_ms: Some(38.2),
             stages: Some(stages()),
             backlog: Some(JournalBacklog { start_bytes: 0, end_bytes: 0, limit_reached: false }),

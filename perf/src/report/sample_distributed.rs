@@ -40,6 +40,7 @@ pub fn run(seed: u64) -> Run {
         address: format!("broker{id}:9092"),
         admin: Some(format!("broker{id}:9644")),
         version: Some("ringlog 0.1.0 (a1b2c3d)".to_string()),
+        io_backend: report.broker.io_backend.clone(),
         machine: Some(report.machine.clone()),
         cpu_seconds: report.broker.cpu_seconds,
         rss_bytes: report.broker.rss_bytes_max,

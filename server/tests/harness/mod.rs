@@ -189,3 +189,16 @@ impl Drop for Broker {
         }
     }
 }
+
+/// Whether io_uring is available. If not, reports that the current test cannot check `feature`.
+pub(crate) fn can_check_io_uring(feature: &str) -> bool {
+    let is_available = store::runtime::probe_io_uring().is_ok();
+    if !is_available {
+        let test = std::thread::current();
+        let line =
+            format!("NOT CHECKED without io_uring: {feature} in {}\n", test.name().unwrap_or_default());
+        // The test runner would hide the output of `eprintln!`.
+        std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).expect("stderr is writable");
+    }
+    is_available
+}

@@ -20,7 +20,7 @@ fn open() -> (PeerNetwork, Address) {
 
 /// With each kind of ring.
 fn on_sockets(scenario: &'static str) {
-    for ring in RingKind::ALL {
+    for ring in RingKind::available() {
         let settings = ExecutorSettings { pool_bytes: 2 << 20, ring, ..ExecutorSettings::default() };
         let job = move || async move {
             let ((here, _), (there, address), (gone, nowhere)) = (open(), open(), open());

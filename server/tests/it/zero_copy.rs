@@ -14,10 +14,11 @@ use server::net::socket::{RingSocket, Socket, bind};
 use server::peer::{PeerLink, PeerNetwork};
 use smallvec::SmallVec;
 use store::runtime::{
-    ExecutorSettings, IoCounter, RingKind, ZeroCopyMode, sleep, start, zero_copy_pinned_bytes,
+    ExecutorSettings, IoCounter, RingKind, StartError, ZeroCopyMode, ring_kind, sleep, start,
+    zero_copy_pinned_bytes,
 };
 
-use crate::harness::PATIENCE;
+use crate::harness::{PATIENCE, can_check_io_uring};
 
 const POOL_BYTES: usize = 2 << 20;
 const SEND_BYTES: usize = 64 * 1024;
@@ -43,7 +44,12 @@ impl Pieces for Payload {
 fn on_ring<F: Future<Output = ()> + 'static>(ring: RingKind, zero_copy: ZeroCopyMode, test: fn() -> F) {
     let settings =
         ExecutorSettings { pool_bytes: POOL_BYTES, ring, zero_copy, ..ExecutorSettings::default() };
-    start(settings, test).unwrap().join().expect("the test passes");
+    let started = start(settings, test);
+    if ring == RingKind::Epoll || can_check_io_uring("zero-copy sends") {
+        started.unwrap().join().expect("the test passes");
+    } else {
+        assert!(matches!(started, Err(StartError::IoUring(_))));
+    }
 }
 
 fn forced<F: Future<Output = ()> + 'static>(test: fn() -> F) {
@@ -135,11 +141,12 @@ fn a_copied_report_disables_only_that_connection_and_only_in_auto_mode() {
 }
 
 #[test]
-fn never_and_the_rings_of_old_kernels_use_plain_sends() {
+fn never_and_the_fallback_backends_use_plain_sends() {
     for (ring, mode) in [
         (RingKind::Own, ZeroCopyMode::Never),
         (RingKind::Plain, ZeroCopyMode::Always),
         (RingKind::Glommio, ZeroCopyMode::Always),
+        (RingKind::Epoll, ZeroCopyMode::Always),
     ] {
         on_ring(ring, mode, || async { assert!(send(&connect().0).is_none()) });
     }
@@ -161,14 +168,14 @@ fn a_rejected_send_is_not_retried() {
 
 #[test]
 fn a_frame_arrives_intact_after_partial_sends() {
-    forced(|| async {
+    on_ring(RingKind::of_kernel(), ZeroCopyMode::Always, || async {
         let ((sender, receiver), payload) = (links().await, Payload::new(FRAME_BYTES));
         let (sent, frame) =
             join(sender.send_shared(b"head", payload.clone()), receiver.receive(usize::MAX)).await;
         assert_eq!(sent, Ok(()));
         assert!(frame.unwrap() == [&b"head"[..], &payload.0[..]].concat());
         let (zero_copy, copied) = (IoCounter::ZeroCopyBytes.get(), IoCounter::SocketBytesCopied.get());
-        assert!(zero_copy > 0);
+        assert_eq!(zero_copy > 0, ring_kind() == RingKind::Own);
         assert_eq!(zero_copy + copied, FRAME_BYTES as u64 + 8);
     });
 }

@@ -11,6 +11,8 @@ use perf::report::units;
 use rustix::fs::{Mode, OFlags, open, statvfs, unlink};
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
+use store::file_system::{Mount, lacks_fallocate};
+use store::runtime::{IoUringUnavailable, RingKind, probe_io_uring};
 
 use super::exit;
 use super::output::{OutputArgs, print_json};
@@ -19,10 +21,10 @@ use super::table::{folded, table, terminal_columns};
 /// `ringlog doctor`
 #[derive(Args, Clone, Debug)]
 pub struct DoctorArgs {
-    /// Data directory to check [default: the one that `ringlog bench` uses]
-    #[arg(long, value_name = "DIR", default_value_os_t = perf::default_dirs::data(), hide_default_value = true)]
-    data: PathBuf,
-    /// Broker configuration file to check for unsecured ports
+    /// Data directories to check, comma-separated [default: those of --config, or the one that `ringlog bench` uses]
+    #[arg(long, value_name = "DIR", value_delimiter = ',')]
+    data: Vec<PathBuf>,
+    /// Broker configuration file whose ports and data directories to check
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -78,9 +80,9 @@ const DISK_BYTES_MIN: u64 = 4 << 30;
 
 /// Runs the command; the code is 3 if a broker would not start.
 pub fn run(args: &DoctorArgs) -> anyhow::Result<u8> {
-    let mut findings = findings(&args.data);
     let sources = server::ConfigSources { file: args.config.clone(), ..server::ConfigSources::default() };
     let config = server::Config::load(&sources).map_err(server::StartError::from)?;
+    let mut findings = findings(args, &config);
     findings.extend(exposures(&config.broker).into_iter().map(|found| Finding {
         condition: "open port",
         required: found.lacks.to_owned(),
@@ -101,6 +103,18 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<u8> {
     }
     let fatal = findings.iter().any(|f| !f.passed && f.severity == Severity::Fatal);
     Ok(if fatal { exit::PRECONDITION } else { 0 })
+}
+
+fn directories(args: &DoctorArgs, config: &server::Config) -> Vec<PathBuf> {
+    let (mut all, broker) = (args.data.clone(), &config.broker);
+    if broker.given("log.dirs").is_some_and(|given| given.origin != engine::config::Origin::Default) {
+        for dir in broker.log_dirs.iter().chain(&broker.metadata_dir).map(PathBuf::from) {
+            if !all.contains(&dir) {
+                all.push(dir);
+            }
+        }
+    }
+    if all.is_empty() { vec![perf::default_dirs::data()] } else { all }
 }
 
 fn text(findings: &[Finding]) -> String {
@@ -130,14 +144,23 @@ fn text(findings: &[Finding]) -> String {
     out
 }
 
-fn findings(data: &Path) -> Vec<Finding> {
+fn findings(args: &DoctorArgs, config: &server::Config) -> Vec<Finding> {
     let line = |path: &str| fs::read_to_string(path).unwrap_or_default().trim().to_string();
     let uname = rustix::system::uname();
-    let mut all = vec![kernel(&uname.release().to_string_lossy()), io_uring(store::runtime::try_io_uring())];
-    // The broker raises its own limits as far as it may.
-    all.extend(memlock(getrlimit(Resource::Memlock).maximum));
+    let mut all = vec![kernel(&uname.release().to_string_lossy())];
+    if config.is_ring_auto || config.ring != RingKind::Epoll {
+        all.push(io_uring(probe_io_uring().err(), config.is_ring_auto));
+    }
+    all.push(io_backend(config.ring));
+    if config.ring != RingKind::Epoll {
+        // The broker raises its soft limits to the hard limits.
+        all.extend(memlock(getrlimit(Resource::Memlock).maximum));
+    }
     all.push(nofile(getrlimit(Resource::Nofile).maximum));
-    all.extend(disk(data));
+    for dir in directories(args, config) {
+        // The directories of a configuration file often belong to another user.
+        all.extend(disk(&dir, args.config.is_none() || args.data.contains(&dir)));
+    }
     all.push(clocksource(&line("/sys/devices/system/clocksource/clocksource0/current_clocksource")));
     let governor = line("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor");
     if !governor.is_empty() {
@@ -168,21 +191,31 @@ fn kernel(release: &str) -> Finding {
         condition: "kernel",
         required: format!("{}.{} or later", KERNEL_MIN.0, KERNEL_MIN.1),
         current: release.to_string(),
-        severity: Severity::Fatal,
+        severity: Severity::Warning,
         passed: version >= KERNEL_MIN,
         fix: "install a newer kernel",
     }
 }
 
-/// What the kernel says to a ring: a switch, a container's profile and an old kernel may each refuse it.
-fn io_uring(errno: i32) -> Finding {
+fn io_uring(error: Option<IoUringUnavailable>, may_fall_back: bool) -> Finding {
     Finding {
         condition: "io_uring",
         required: "allowed".to_string(),
-        current: if errno == 0 { "allowed".to_string() } else { format!("refused (errno {errno})") },
-        severity: Severity::Fatal,
-        passed: errno == 0,
-        fix: "sysctl -w kernel.io_uring_disabled=0 (in a container: allow io_uring in its seccomp profile)",
+        current: error.map_or("allowed".to_string(), |error| format!("refused (errno {})", error.errno)),
+        severity: if may_fall_back { Severity::Warning } else { Severity::Fatal },
+        passed: error.is_none(),
+        fix: error.map_or("", IoUringUnavailable::fix),
+    }
+}
+
+fn io_backend(ring: RingKind) -> Finding {
+    Finding {
+        condition: "I/O backend",
+        required: "io_uring or epoll".to_string(),
+        current: ring.name().to_string(),
+        severity: Severity::Note,
+        passed: true,
+        fix: "",
     }
 }
 
@@ -219,13 +252,26 @@ fn nofile(limit: Option<u64>) -> Finding {
     }
 }
 
-fn disk(data: &Path) -> Vec<Finding> {
-    let Some(dir) = data.ancestors().find(|dir| dir.is_dir()).or(Some(Path::new("."))) else {
-        return Vec::new();
-    };
+fn disk(data: &Path, must_write: bool) -> Vec<Finding> {
+    let dir = data.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."));
     let direct = probe_direct(dir);
     let free = statvfs(dir).map_or(0, |s| s.f_bavail.saturating_mul(s.f_frsize));
-    vec![
+    let is_accessible =
+        rustix::fs::access(dir, rustix::fs::Access::WRITE_OK) != Err(rustix::io::Errno::ACCESS);
+    let mut all = vec![Finding {
+        condition: "data directory",
+        required: "write permission".to_string(),
+        current: data.display().to_string(),
+        severity: Severity::Warning,
+        passed: is_accessible,
+        fix: "run this command as the broker's user, or change the directory's owner",
+    }];
+    all.extend(Mount::of(dir).iter().flat_map(mount));
+    if !is_accessible && !must_write {
+        return all;
+    }
+    all.extend(direct.is_ok().then(|| fallocate(dir)));
+    all.extend([
         Finding {
             condition: "O_DIRECT on the data directory",
             required: "supported".to_string(),
@@ -246,7 +292,37 @@ fn disk(data: &Path) -> Vec<Finding> {
             passed: free >= DISK_BYTES_MIN,
             fix: "free some space, or choose another disk with --data",
         },
-    ]
+    ]);
+    all
+}
+
+fn mount(mount: &Mount) -> Vec<Finding> {
+    let finding = |condition, required: &str, current: &str, problem: Option<&'static str>| Finding {
+        condition,
+        required: required.to_string(),
+        current: current.to_string(),
+        severity: Severity::Warning,
+        passed: problem.is_none(),
+        fix: problem.unwrap_or_default(),
+    };
+    let options =
+        mount.option_problems().map(|(option, fix)| finding("mount option", "not set", option, Some(fix)));
+    [finding("file system", "local and durable", &mount.file_system, mount.type_problem())]
+        .into_iter()
+        .chain(options)
+        .collect()
+}
+
+fn fallocate(dir: &Path) -> Finding {
+    let passed = !lacks_fallocate(dir);
+    Finding {
+        condition: "fallocate",
+        required: "supported".to_string(),
+        current: if passed { "supported" } else { "refused" }.to_string(),
+        severity: Severity::Fatal,
+        passed,
+        fix: "choose a directory on ext4 or XFS",
+    }
 }
 
 /// Opens a file for direct I/O in `dir` and removes it again.
@@ -278,7 +354,7 @@ mod tests {
     #[test]
     fn each_condition_passes_and_fails_where_it_should() {
         assert!(kernel("6.18.44-fc x86_64").passed && !kernel("5.4.0").passed && !kernel("").passed);
-        assert!(io_uring(0).passed && !io_uring(1).passed);
+        assert!(io_uring(None, true).passed && !io_uring(Some(IoUringUnavailable { errno: 1 }), true).passed);
         assert!(memlock(None).iter().all(|f| f.passed));
         let ordinary = memlock(Some(8 << 20));
         assert!(ordinary[0].passed && !ordinary[1].passed && ordinary[1].severity == Severity::Note);

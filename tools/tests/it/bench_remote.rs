@@ -28,6 +28,7 @@ fn a_remote_broker_is_described_and_a_closed_admin_port_is_only_a_note() {
     assert_eq!(full["broker"]["name"], format!("ringlog {}", server::BUILD));
     assert_eq!(described["machine"]["hardware_id"], full["machine"]["hardware_id"]);
     assert_eq!(described["machine"]["kernel_command_line"], "");
+    assert!(described["io_backend"].is_string(), "{described}");
     assert!(described["stages"]["cores"][0]["busy_share"].is_number(), "{described}");
 
     let degraded = report(listen, &format!("--broker-admin {closed} --topic-config flush.messages=500"));

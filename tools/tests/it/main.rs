@@ -23,7 +23,9 @@ mod place;
 #[path = "../faults/process.rs"]
 mod process;
 mod ringlog;
+mod seccomp;
 mod secured_brokers;
 mod serve;
 mod serve_settings;
+mod without_io_uring;
 mod zero_copy;

@@ -7,27 +7,21 @@ use std::process::{Command, ExitStatus, Output};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::harness::{Client, Want, batch, directory, produced, values};
+use crate::harness::{Client, Want, batch, can_check_io_uring, directory, produced, values};
 use crate::process::{PATIENCE, Process, serve};
+use crate::seccomp::{EINVAL, filtered};
 use rustix::process::Signal;
-use seccompiler::{
-    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
-    TargetArch,
-};
+use seccompiler::{SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompRule};
 use wire::{ApiKey, ErrorCode};
 
-const EPERM: u32 = 1;
-const EINVAL: u32 = 22;
-const ENOSYS: u32 = 38;
 const O_DIRECT: u64 = 0o40_000;
 const OPENAT: i64 = 257;
-const IO_URING_SETUP: i64 = 425;
 
 const SETTINGS: [&str; 2] = ["memory.pool_bytes=33554432", "journal.first_file_bytes=4194304"];
 
 /// It ended with code 3, and said one sentence with the fix.
 #[track_caller]
-fn is_refused(output: &Output, fix: &str) {
+pub(crate) fn is_refused(output: &Output, fix: &str) {
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(3), "{said}");
     assert_eq!(output.stdout, b"", "it was never ready");
@@ -35,44 +29,27 @@ fn is_refused(output: &Output, fix: &str) {
     assert!(said.contains(fix), "{said:?} does not say {fix:?}");
 }
 
-/// Runs `serve` where one system call fails with `errno`: every call of that number, or those with all
-/// bits of `flags` in their third argument.
-fn serve_where(call: i64, flags: Option<u64>, errno: u32) -> Output {
+/// Runs a broker that is expected to exit by itself.
+pub(crate) fn try_serve(set: &[&str]) -> Output {
     let dir = directory();
-    let rules: Vec<SeccompRule> = flags
-        .map(|bits| {
-            let all = SeccompCmpOp::MaskedEq(bits);
-            let third = SeccompCondition::new(2, SeccompCmpArgLen::Dword, all, bits).expect("a condition");
-            SeccompRule::new(vec![third]).expect("a rule")
-        })
-        .into_iter()
-        .collect();
-    let arch = TargetArch::try_from(std::env::consts::ARCH).expect("a known processor");
-    let filter = SeccompFilter::new(
-        BTreeMap::from([(call, rules)]),
-        SeccompAction::Allow,
-        SeccompAction::Errno(errno),
-        arch,
-    );
-    let program: BpfProgram = filter.expect("a filter").try_into().expect("a program");
-    let args = serve(&dir.path().join("data"), "0", &SETTINGS);
-    // A filter holds for the thread that takes it and for what that thread starts.
-    let started = std::thread::spawn(move || {
-        seccompiler::apply_filter(&program).expect("seccomp");
-        Command::new(env!("CARGO_BIN_EXE_ringlog")).args(args).output().expect("the binary runs")
-    });
-    started.join().expect("the thread ends")
+    let args = serve(&dir.path().join("data"), "0", &[&SETTINGS, set].concat());
+    Command::new(env!("CARGO_BIN_EXE_ringlog")).args(args).output().expect("the binary runs")
 }
 
 #[test]
-fn too_little_lockable_memory_is_one_sentence_with_the_fix() {
+fn only_io_uring_needs_lockable_memory() {
     let dir = directory();
-    let output = Command::new("sh")
-        .args(["-c", "ulimit -l 64 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_ringlog")])
-        .args(serve(&dir.path().join("data"), "0", &SETTINGS))
-        .output()
-        .expect("a shell");
-    is_refused(&output, "raise it with `ulimit -l 512`");
+    let mut command = Command::new("sh");
+    command.args(["-c", "ulimit -l 64 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_ringlog")]).args(serve(
+        &dir.path().join("data"),
+        "0",
+        &SETTINGS,
+    ));
+    if can_check_io_uring("the memlock error") {
+        let output = command.args(["--set", "server.ring=io_uring"]).output().expect("a shell");
+        is_refused(&output, "`ulimit -l");
+    }
+    Process::run(command.args(["--set", "server.ring=epoll"])).expect("the broker starts").stop();
 }
 
 #[test]
@@ -95,27 +72,20 @@ fn soft_limits_are_raised_and_connections_beyond_the_hard_one_are_told_of() {
 }
 
 #[test]
-fn forbidden_io_uring_is_one_sentence_with_the_fix() {
-    is_refused(&serve_where(IO_URING_SETUP, None, EPERM), "seccomp profile that allows io_uring_setup");
-}
-
-#[test]
-fn a_kernel_without_io_uring_is_one_sentence_with_the_fix() {
-    is_refused(&serve_where(IO_URING_SETUP, None, ENOSYS), "Linux 5.8 or later is needed");
-}
-
-#[test]
 fn a_file_system_without_direct_io_is_one_sentence_with_the_fix() {
     // As a file system without it answers; none that everybody may mount is at hand.
-    is_refused(&serve_where(OPENAT, Some(O_DIRECT), EINVAL), "choose a directory on ext4 or XFS");
+    let direct =
+        SeccompCondition::new(2, SeccompCmpArgLen::Dword, SeccompCmpOp::MaskedEq(O_DIRECT), O_DIRECT);
+    let rule = SeccompRule::new(vec![direct.expect("a condition")]).expect("a rule");
+    is_refused(&filtered(&[OPENAT], &[rule], EINVAL, || try_serve(&[])), "choose a directory on ext4 or XFS");
 }
 
-fn start(data: &Path, set: &[&str]) -> Process {
+pub(crate) fn start(data: &Path, set: &[&str]) -> Process {
     Process::start(data, "0", &[&SETTINGS, set].concat())
 }
 
 /// Offset and value of each record that was acknowledged.
-type Acked = Vec<(i64, Vec<u8>)>;
+pub(crate) type Acked = Vec<(i64, Vec<u8>)>;
 
 /// Produces record after record to a partition until the broker goes away; what was
 /// acknowledged.
@@ -137,7 +107,7 @@ fn produce_until_it_goes(addr: SocketAddr, partition: i32, acknowledged: &Atomic
 
 /// Every acknowledged record is at its offset.
 #[track_caller]
-fn all_are_there(addr: SocketAddr, partition: i32, acked: &[(i64, Vec<u8>)]) {
+pub(crate) fn all_are_there(addr: SocketAddr, partition: i32, acked: &[(i64, Vec<u8>)]) {
     let mut client = Client::connect(addr);
     let mut found = BTreeMap::new();
     loop {
@@ -156,7 +126,10 @@ fn all_are_there(addr: SocketAddr, partition: i32, acked: &[(i64, Vec<u8>)]) {
 }
 
 /// Signals a broker while producers run; its status, and what each producer had acknowledged.
-fn stop_under_load(broker: &mut Process, signals: impl FnOnce(&Process)) -> (ExitStatus, Vec<Acked>) {
+pub(crate) fn stop_under_load(
+    broker: &mut Process,
+    signals: impl FnOnce(&Process),
+) -> (ExitStatus, Vec<Acked>) {
     const PRODUCERS: i32 = 3;
     const ACKS_BEFORE: usize = 60;
     let addr = broker.addr;
@@ -202,6 +175,10 @@ fn sigterm_while_producers_run_drains_and_keeps_what_was_acknowledged() {
 #[test]
 fn a_broker_on_the_rings_of_older_kernels_drains_too() {
     for (ring, word) in [("server.ring=plain", "plain"), ("server.ring=glommio", "glommio's")] {
+        if !can_check_io_uring(ring) {
+            is_refused(&try_serve(&[ring]), "io_uring is unavailable");
+            continue;
+        }
         let said = drains_and_keeps_what_was_acknowledged(&[ring]);
         assert!(said.contains(&format!("({word} rings)")), "{said}");
     }

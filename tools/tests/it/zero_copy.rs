@@ -1,4 +1,4 @@
-//! Fetches and replication with zero-copy sends forced on.
+//! Fetches and replication with zero-copy sends forced on. Without io_uring, the same traffic must arrive by plain sends.
 
 use std::net::{Shutdown, SocketAddr};
 
@@ -8,7 +8,9 @@ use socket2::{Domain, Socket, Type};
 use wire::{ApiKey, ErrorCode};
 
 use crate::brokers::{self, ports, ringlog};
-use crate::harness::{Broker, Client, Want, batch, directory, fetched, page, samples, until, values};
+use crate::harness::{
+    Broker, Client, Want, batch, can_check_io_uring, directory, fetched, page, samples, until, values,
+};
 
 const FORCED: &str = "net.zero_copy=always";
 
@@ -56,7 +58,11 @@ fn a_pinned_response_survives_a_half_close_and_the_reuse_of_the_pool() {
     let held = [broker.counted("zero_copy_pinned_bytes"), broker.counted("lease_bytes")];
     let response = reader.try_receive(ApiKey::Fetch, 12).unwrap();
     assert!(values(fetched(response).2) == [(0, value(0))], "the response changed in flight");
-    assert!(held.iter().all(|bytes| *bytes > 0), "pinned memory must stay charged: {held:?}");
+    if can_check_io_uring("pinned responses") {
+        assert!(held.iter().all(|bytes| *bytes > 0), "pinned memory must stay charged: {held:?}");
+    } else {
+        assert_eq!(held[0], 0);
+    }
     until("the response is released", || metric(broker.admin().unwrap(), "lease_bytes") == 0);
 }
 
@@ -64,11 +70,17 @@ fn a_pinned_response_survives_a_half_close_and_the_reuse_of_the_pool() {
 fn a_stalled_reader_is_reset_and_its_memory_is_released() {
     let (broker, _client, mut reader) = with_stalled_reader("net.send_stall_ms=1000");
     let admin = broker.admin().unwrap();
+    let is_pinned = can_check_io_uring("pinned responses");
+    // Plain sends stall only when the socket buffer is full.
+    let fetches = if is_pinned { 1 } else { 100 };
+    (1..fetches).for_each(|_| {
+        reader.send_fetch("t", 0, 0, Want::default());
+    });
     until("the reader is disconnected", || broker.metrics().contains("reason=\"slow_reader\"} 1"));
     until("its memory is released", || {
         metric(admin, "zero_copy_pinned_bytes") + metric(admin, "lease_bytes") == 0
     });
-    assert!(reader.try_receive(ApiKey::Fetch, 12).is_err());
+    assert!((0..fetches).any(|_| reader.try_receive(ApiKey::Fetch, 12).is_err()));
 }
 
 #[test]
@@ -92,7 +104,8 @@ fn fetches_are_copied_when_locked_memory_runs_out() {
     until("the responses count as copied", || {
         metric(local(admin), "socket_copied_bytes_total") > 3 * VALUE_BYTES
     });
-    assert!(metric(local(admin), "zero_copy_memory_errors_total") > 0);
+    let errors = metric(local(admin), "zero_copy_memory_errors_total");
+    assert_eq!(errors > 0, can_check_io_uring("zero-copy memory errors"));
 }
 
 #[test]
@@ -114,9 +127,14 @@ fn followers_receive_the_records_intact() {
     ringlog(&all, "topic create t --partitions 1 --replication-factor 3", "");
     let lines: String = (0..10).map(|line| format!("{line:05}").repeat(VALUE_BYTES / 5) + "\n").collect();
     ringlog(&all, "produce -t t", &lines);
+    let counter = if can_check_io_uring("zero-copy replication") {
+        "zero_copy_bytes_total"
+    } else {
+        "socket_copied_bytes_total"
+    };
     // No consumer has fetched yet, so only replication counts.
-    let sent = |index: &usize| metric(local(admins[*index]), "zero_copy_bytes_total");
-    until("replication uses zero-copy sends", || [0, 1, 2].iter().map(sent).sum::<usize>() > lines.len());
+    let sent = |index: &usize| metric(local(admins[*index]), counter);
+    until("the replicated bytes are counted", || [0, 1, 2].iter().map(sent).sum::<usize>() > lines.len());
     let leader = (0..3).max_by_key(sent).unwrap();
     until("the leader's buffers are released", || {
         metric(local(admins[leader]), "zero_copy_pinned_bytes") == 0

@@ -53,7 +53,7 @@ pub(super) fn is_at_work() -> bool {
 }
 
 /// Does what blocks in the kernel on a thread of glommio's.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     unattended(async move { glommio::executor().spawn_blocking(work).await }).await
 }
 
@@ -69,7 +69,7 @@ pub(crate) async fn unattended<T: 'static>(work: impl Future<Output = T> + 'stat
         let _ = tell.send(value);
     };
     AT_WORK.set(AT_WORK.get() + 1);
-    if Ring::here().uring.is_some() {
+    if Ring::here().has_uring() {
         JOBS.with_borrow_mut(|jobs| jobs.push(Box::pin(job)));
         call();
     } else {
@@ -141,10 +141,10 @@ unsafe extern "C" fn __wrap___sys_io_uring_enter2(
     argument: *mut c_void,
     bytes: c_int,
 ) -> c_int {
-    let stays_awake = |core: &Rc<Ring>| core.uring.is_some() || is_called() || fallback::has_work(core);
+    let stays_awake = |core: &Rc<Ring>| core.has_uring() || is_called() || fallback::has_work(core);
     let core = if wait_for > 0 { Ring::find().filter(stays_awake) } else { None };
     if let (Some(core), 0) = (&core, submit) {
-        let serve = || if core.uring.is_some() { core.serve(ring) } else { call() };
+        let serve = || if core.has_uring() { core.serve(ring) } else { call() };
         // Nothing unwinds through C.
         if let Err(panic) = catch_unwind(AssertUnwindSafe(serve)) {
             PANIC.set(Some(panic));

@@ -4,16 +4,20 @@
 //! calls, mostly for going to sleep. The broker's tasks therefore use this scheduler, which runs at the point
 //! where glommio would sleep. See `docs/internals/architecture.md`.
 //!
+//! Without io_uring, the same scheduler runs directly on its thread, with epoll and I/O threads and without glommio.
+//!
 //! | Module | Purpose |
 //! |---|---|
 //! | `uring` | submissions and completions |
+//! | `epoll`, `io_threads` | the same completions without io_uring |
+//! | `file_op` | file operations for both backends |
 //! | `ops` | in-flight operations and their buffers |
 //! | `zero_copy` | zero-copy socket sends and their pinned buffers |
 //! | `counters` | wake-up and send counters |
 //! | `tasks` | tasks and cross-thread wakeups |
 //! | `timers` | the timer queue |
 //! | `glommio_bridge` | passes control and work between this scheduler and glommio |
-//! | `kind` | selects the kind of ring; old kernels use glommio's |
+//! | `kind` | probes the kernel and selects the backend |
 //! | `fallback` | schedules tasks on a core that uses glommio's rings |
 //!
 //! Invariants:
@@ -22,8 +26,11 @@
 //! - When a time slice ends, the ring is polled before any more tasks run.
 
 mod counters;
+mod epoll;
 mod fallback;
+mod file_op;
 mod glommio_bridge;
+mod io_threads;
 mod kind;
 mod ops;
 mod tasks;
@@ -31,8 +38,8 @@ mod timers;
 mod uring;
 mod zero_copy;
 
-use std::cell::{RefCell, RefMut};
-use std::os::fd::{OwnedFd, RawFd};
+use std::cell::{Cell, RefCell, RefMut};
+use std::os::fd::{AsFd, OwnedFd, RawFd};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -40,16 +47,18 @@ use rustix::event::{EventfdFlags, eventfd};
 use slab::Slab;
 
 pub use counters::IoCounter;
-pub(crate) use glommio_bridge::{blocking, host, is_linked, unattended};
-pub use kind::RingKind;
+pub(crate) use file_op::FileOp;
+pub(crate) use glommio_bridge::{host, is_linked, unattended};
+pub use kind::{IoUringUnavailable, RingKind, probe_io_uring};
 pub use ops::Readiness;
-pub(crate) use ops::{InFlightGuard, in_flight};
+pub(crate) use ops::{InFlightGuard, blocking, in_flight};
 pub use tasks::spawn;
 pub(crate) use tasks::{take_step, turn_is_over, visit};
 pub(crate) use timers::Sleep;
 pub(crate) use zero_copy::PinnedSends;
 pub use zero_copy::{ZeroCopyMode, ZeroCopySender, zero_copy_pinned_bytes};
 
+use epoll::Epoll;
 use ops::Op;
 use timers::Timers;
 use uring::{CompletionTarget, RingCompletion, Uring};
@@ -69,6 +78,9 @@ const GUEST_WAITS_MAX: Duration = Duration::from_millis(2);
 /// waking cost as much. A core that is waiting for the disk never spins.
 const NAP: Duration = Duration::from_micros(20);
 
+/// Threads per core for blocking calls, such as renames and directory syncs.
+pub(crate) const BLOCKING_THREADS: usize = 4;
+
 fn first_turn() -> Duration {
     if in_flight() == 0 { FIRST_TURN } else { TURN }
 }
@@ -77,11 +89,19 @@ thread_local! {
     static HERE: RefCell<Option<Rc<Ring>>> = const { RefCell::new(None) };
 }
 
+/// The source of a core's completions.
+#[derive(Debug)]
+enum Driver {
+    Uring(Box<RefCell<Uring>>),
+    Epoll(Box<RefCell<Epoll>>),
+    /// Files and sockets call glommio themselves.
+    Glommio,
+}
+
 /// The ring of one core, with its tasks and timers.
 #[derive(Debug)]
 pub(crate) struct Ring {
-    /// `None` where the core has glommio's.
-    uring: Option<RefCell<Uring>>,
+    driver: Driver,
     ops: RefCell<Slab<Op>>,
     pinned: PinnedSends,
     timers: Timers,
@@ -100,28 +120,27 @@ impl Ring {
         busy_poll: Duration,
         pinned: PinnedSends,
     ) -> std::io::Result<Rc<Ring>> {
-        let uring = match kind {
-            RingKind::Own => Some(Uring::open()?),
-            RingKind::Plain => Some(Uring::open_plain()?),
-            RingKind::Glommio => None,
+        let (wake_writer, wake_reader) = match kind {
+            RingKind::Glommio => fallback::wakes().map(|(writer, reader)| (writer, Some(reader)))?,
+            _ => (eventfd(0, EventfdFlags::CLOEXEC)?, None),
         };
-        let (told, heard) = match uring {
-            Some(_) => (eventfd(0, EventfdFlags::CLOEXEC)?, None),
-            None => fallback::wakes().map(|(told, heard)| (told, Some(heard)))?,
+        let driver = match kind {
+            RingKind::Own => Driver::Uring(Box::new(Uring::open()?.into())),
+            RingKind::Plain => Driver::Uring(Box::new(Uring::open_plain()?.into())),
+            RingKind::Glommio => Driver::Glommio,
+            RingKind::Epoll => Driver::Epoll(Box::new(Epoll::open(wake_writer.as_fd())?.into())),
         };
         let ring = Rc::new(Ring {
-            uring: uring.map(RefCell::new),
+            driver,
             ops: RefCell::default(),
             timers: Timers::default(),
             done: RefCell::default(),
             pinned,
             busy_poll,
-            wakes: RefCell::new(heard),
+            wakes: RefCell::new(wake_reader),
         });
-        tasks::begin(told, ring.uring.is_none());
-        if ring.uring.is_some() {
-            ring.hear_wakes();
-        }
+        tasks::begin(wake_writer, kind == RingKind::Glommio);
+        ring.hear_wakes();
         HERE.set(Some(ring.clone()));
         Ok(ring)
     }
@@ -140,29 +159,55 @@ impl Ring {
 
     /// Lets the kernel use this region for transfers without looking its pages up each time.
     pub(crate) fn register(&self, regions: &[libc::iovec]) -> bool {
-        self.uring().register(regions)
+        self.has_uring() && self.uring().register(regions)
     }
 
     pub(crate) fn kind(&self) -> RingKind {
-        match &self.uring {
-            None => RingKind::Glommio,
-            Some(uring) if uring.borrow().is_plain => RingKind::Plain,
-            Some(_) => RingKind::Own,
+        match &self.driver {
+            Driver::Uring(uring) if uring.borrow().is_plain => RingKind::Plain,
+            Driver::Uring(_) => RingKind::Own,
+            Driver::Epoll(_) => RingKind::Epoll,
+            Driver::Glommio => RingKind::Glommio,
         }
     }
 
-    /// The kernel's ring. Files and sockets of a core that has glommio's never ask for it.
+    fn has_uring(&self) -> bool {
+        matches!(self.driver, Driver::Uring(_))
+    }
+
     fn uring(&self) -> RefMut<'_, Uring> {
-        self.uring.as_ref().expect("a core with a ring of its own").borrow_mut()
+        let Driver::Uring(uring) = &self.driver else { unreachable!("the core has no io_uring of its own") };
+        uring.borrow_mut()
+    }
+
+    fn epoll(&self) -> Option<RefMut<'_, Epoll>> {
+        let Driver::Epoll(epoll) = &self.driver else { return None };
+        Some(epoll.borrow_mut())
     }
 
     fn hear_wakes(&self) {
-        tasks::with_wakes(|event| self.uring().hear_wakes(event));
+        if self.has_uring() {
+            tasks::with_wakes(|event| self.uring().hear_wakes(event));
+        }
+    }
+
+    /// Runs a core without glommio until `main` completes.
+    pub(crate) fn block_on<T: 'static>(&self, main: impl Future<Output = T> + 'static) -> T {
+        let output = Rc::new(Cell::new(None));
+        let task_output = output.clone();
+        let task = spawn(async move { task_output.set(Some(main.await)) });
+        self.run_until(|| task.is_finished());
+        output.take().expect("the main task has completed")
     }
 
     /// Runs the core until glommio has something to do. `guest` is the ring that glommio would sleep on.
     fn serve(&self, guest: RawFd) {
         self.uring().watch_guest(guest);
+        self.run_until(glommio_bridge::is_called);
+    }
+
+    /// The event loop. It also returns periodically while glommio has jobs of this core.
+    fn run_until(&self, should_return: impl Fn() -> bool) {
         let entered = Instant::now();
         let mut now = entered;
         let mut idle_since = entered;
@@ -176,7 +221,7 @@ impl Ring {
                 worked_at = now;
             }
             let guests_turn = glommio_bridge::is_at_work().then(|| entered + GUEST_WAITS_MAX);
-            if glommio_bridge::is_called() || guests_turn.is_some_and(|at| at <= now) {
+            if should_return() || guests_turn.is_some_and(|at| at <= now) {
                 // What the tasks have asked for is on its way meanwhile.
                 self.look(None);
                 return;
@@ -213,7 +258,10 @@ impl Ring {
     /// completed, waits up to `wait`. Returns the current time.
     fn look(&self, wait: Option<Duration>) -> Instant {
         let mut done = self.done.take();
-        self.uring().enter(wait, &mut done);
+        match self.epoll() {
+            Some(mut epoll) => epoll.enter(wait, &mut done),
+            None => self.uring().enter(wait, &mut done),
+        }
         for RingCompletion { who, result, .. } in done.drain(..) {
             match who {
                 CompletionTarget::Nobody => {}
@@ -238,8 +286,12 @@ impl Ring {
         tasks::end();
         let give_up = Instant::now() + patience;
         // glommio keeps what its own transfers use.
-        while self.uring.is_some() && in_flight() > 0 && Instant::now() < give_up {
+        while self.kind() != RingKind::Glommio && in_flight() > 0 && Instant::now() < give_up {
             self.look(Some(Duration::from_millis(1)));
+        }
+        // Abandoned tasks can keep the ring alive, so its threads cannot wait for it to be dropped.
+        if let Some(epoll) = self.epoll() {
+            epoll.threads.stop();
         }
         HERE.set(None);
         if in_flight() > 0 {

@@ -3,17 +3,21 @@
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::future::Future;
-use std::os::fd::{AsRawFd, BorrowedFd, IntoRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, BorrowedFd, IntoRawFd, OwnedFd, RawFd};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use futures_channel::oneshot;
 use io_uring::types::Fd;
 use io_uring::{opcode, squeue};
 use slab::Slab;
 
+use super::file_op::FileOp;
+use super::io_threads::IoJob;
 use super::uring::CompletionTarget;
-use super::{Ring, TURN, tasks};
+use super::{Ring, RingKind, TURN, glommio_bridge, tasks};
 
 /// One operation, until its outcome is taken.
 #[derive(Debug, Default)]
@@ -70,25 +74,72 @@ pub(super) fn complete(ops: &RefCell<Slab<Op>>, slot: usize, result: i32) {
     }
 }
 
+/// Runs a blocking call on another thread. The call continues if the future is dropped.
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    if Ring::here().kind() != RingKind::Epoll {
+        return glommio_bridge::blocking(work).await;
+    }
+    let (sender, receiver) = oneshot::channel();
+    let call = move || drop(sender.send(catch_unwind(AssertUnwindSafe(work))));
+    Ring::here().call_on_io_thread(Box::new(call)).await;
+    receiver.await.expect("the call has completed").unwrap_or_else(|panic| resume_unwind(panic))
+}
+
 impl Ring {
-    /// Asks the kernel for an operation, which uses what is `held` and gives it back.
+    /// Starts a file operation. It owns `held` until it completes, and then returns it.
     ///
     /// # Safety
-    /// What the entry points to is `held`, and stays where it is when that moves.
-    pub(crate) unsafe fn run<H: 'static>(self: &Rc<Self>, entry: squeue::Entry, held: H) -> InFlightOp<H> {
+    /// `held` must keep the file open and the buffer at its address. It must have exclusive access to the buffer of a
+    /// read, and prevent changes to the buffer of a write.
+    pub(crate) unsafe fn run<H: 'static>(self: &Rc<Self>, file: RawFd, op: FileOp, held: H) -> InFlightOp<H> {
         let slot = self.ops.borrow_mut().insert(Op::default());
-        // SAFETY: what is held is kept until the operation has ended, by `Running` or in its slot.
-        unsafe { self.uring().ask(entry, CompletionTarget::Op(slot)) };
-        // It leaves with the next look.
+        // SAFETY: `held` lives until the operation completes, in the `InFlightOp` or in its slot.
+        unsafe {
+            match self.epoll() {
+                Some(mut epoll) => epoll.threads.submit(IoJob::File { slot, file, op }),
+                None => self.uring().ask(op.entry(file), CompletionTarget::Op(slot)),
+            }
+        }
+        // The operation makes progress only when the ring is polled.
         tasks::cut_turn(TURN);
         InFlightOp { ring: self.clone(), slot, held: Some(held) }
     }
 
-    /// Closes a file: giving back what it had may take the disk a while.
+    fn call_on_io_thread(self: Rc<Self>, call: Box<dyn FnOnce() + Send>) -> InFlightOp<InFlightGuard> {
+        let slot = self.ops.borrow_mut().insert(Op::default());
+        // SAFETY: the job owns everything that it uses.
+        unsafe { self.epoll().expect("the core uses epoll").threads.submit(IoJob::Call { slot, call }) };
+        InFlightOp { ring: self, slot, held: Some(InFlightGuard::begin()) }
+    }
+
+    /// Closes a file in the background, because freeing the blocks of a deleted file can be slow.
     pub(crate) fn close(&self, file: OwnedFd) {
+        if let Some(mut epoll) = self.epoll() {
+            // SAFETY: the job owns the descriptor.
+            return unsafe { epoll.threads.submit(IoJob::Close(file)) };
+        }
         let close = opcode::Close::new(Fd(file.into_raw_fd())).build().flags(squeue::Flags::ASYNC);
-        // SAFETY: it points to nothing; the descriptor has no other owner.
+        // SAFETY: the entry has no pointers, and the descriptor has no other owner.
         unsafe { self.uring().ask(close, CompletionTarget::Nobody) };
+    }
+
+    fn watch_socket(&self, socket: RawFd, events: u32, slot: usize) {
+        if let Some(mut epoll) = self.epoll() {
+            return epoll.watch(socket, events, slot);
+        }
+        let poll = opcode::PollAdd::new(Fd(socket), events).build();
+        // SAFETY: the entry has no pointers.
+        unsafe { self.uring().ask(poll, CompletionTarget::Op(slot)) };
+    }
+
+    fn cancel_watch(&self, socket: RawFd, slot: usize) {
+        if let Some(mut epoll) = self.epoll() {
+            return epoll.cancel(socket, slot);
+        }
+        // io_uring keeps a socket open for as long as it polls it.
+        let cancel = opcode::AsyncCancel::new(slot as u64).build();
+        // SAFETY: the entry has no pointers.
+        unsafe { self.uring().ask(cancel, CompletionTarget::Nobody) };
     }
 
     /// The outcome of an operation; its slot is free then.
@@ -149,13 +200,14 @@ impl<H: 'static> Drop for InFlightOp<H> {
     }
 }
 
-/// Tells when a socket can go on, in one direction. Only for cores with a ring of their own ([`crate::runtime::ring_kind`]).
+/// Waits until a socket is ready in one direction. Drop it before closing the socket. It does not work on
+/// [`RingKind::Glommio`].
 #[derive(Debug)]
 pub struct Readiness {
     ring: Rc<Ring>,
     events: u32,
-    /// The question that the kernel has not answered yet.
-    asked: Cell<Option<usize>>,
+    /// The socket and slot of the poll in flight.
+    asked: Cell<Option<(RawFd, usize)>>,
 }
 
 impl Readiness {
@@ -189,13 +241,12 @@ impl Readiness {
 
     /// Waits until it is worth trying. Whoever found that there is nothing to do yet asks here, always with the same socket.
     pub fn poll(&self, socket: BorrowedFd<'_>, cx: &mut Context<'_>) -> Poll<()> {
-        let slot = self.asked.get().unwrap_or_else(|| {
+        let (_, slot) = self.asked.get().unwrap_or_else(|| {
             let slot = self.ring.ops.borrow_mut().insert(Op::default());
-            let poll = opcode::PollAdd::new(Fd(socket.as_raw_fd()), self.events).build();
-            // SAFETY: it points to nothing.
-            unsafe { self.ring.uring().ask(poll, CompletionTarget::Op(slot)) };
-            self.asked.set(Some(slot));
-            slot
+            let socket = socket.as_raw_fd();
+            self.ring.watch_socket(socket, self.events, slot);
+            self.asked.set(Some((socket, slot)));
+            (socket, slot)
         });
         self.ring.poll_op(slot, cx).map(|_| self.asked.set(None))
     }
@@ -203,13 +254,10 @@ impl Readiness {
 
 impl Drop for Readiness {
     fn drop(&mut self) {
-        if let Some(slot) = self.asked.take()
+        if let Some((socket, slot)) = self.asked.take()
             && !self.ring.leave(slot, Box::new(()))
         {
-            // The kernel keeps a socket open for as long as it watches it.
-            let cancel = opcode::AsyncCancel::new(slot as u64).build();
-            // SAFETY: it points to nothing.
-            unsafe { self.ring.uring().ask(cancel, CompletionTarget::Nobody) };
+            self.ring.cancel_watch(socket, slot);
         }
     }
 }

@@ -67,6 +67,15 @@ pub(super) struct RingCompletion {
     flags: u32,
 }
 
+impl RingCompletion {
+    pub(super) const TASKS_WOKEN: RingCompletion =
+        RingCompletion { who: CompletionTarget::Tasks, result: 0, flags: 0 };
+
+    pub(super) fn of_op(slot: usize, result: i32) -> RingCompletion {
+        RingCompletion { who: CompletionTarget::Op(slot), result, flags: 0 }
+    }
+}
+
 pub(super) struct Uring {
     ring: IoUring,
     /// What found the ring full.

@@ -7,7 +7,7 @@ use store::runtime::{ExecutorSettings, RingKind};
 use store::{DiskSettings, RingDisk};
 
 fn on_real_disk(scenario: &'static str) {
-    for ring in RingKind::ALL {
+    for ring in RingKind::available() {
         let settings = ExecutorSettings { pool_bytes: POOL_BYTES, ring, ..ExecutorSettings::default() };
         on(settings, real_dir().path(), move |dir| async move {
             let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();

@@ -12,7 +12,7 @@ use store::{DiskSettings, FaultPoints, RingDisk};
 const POOL: usize = 8 * IO_BYTES_MAX;
 
 fn on_each_ring<F: Future<Output = ()> + 'static>(job: fn(PathBuf) -> F) {
-    for ring in RingKind::ALL {
+    for ring in RingKind::available() {
         on(
             ExecutorSettings { pool_bytes: POOL, ring, ..ExecutorSettings::default() },
             real_dir().path(),

@@ -16,7 +16,7 @@ use store::{DiskSettings, RingDisk, fairness};
 
 const REQUESTS_AT_ONCE: usize = 8 * 5;
 const REQUEST_BYTES: usize = BLOCK;
-const RUNS: usize = 6;
+const RUNS: usize = 8;
 const GROUPS_PER_RUN: u64 = 1500;
 const FILE_BYTES: u64 = 8 << 20;
 
@@ -85,7 +85,7 @@ fn forty_requests_over_one_group_commit_never_hang() {
     let progress = Arc::new(AtomicU64::new(0));
     let (counter, dir) = (progress.clone(), real_dir());
     let load = std::thread::spawn(move || {
-        for ring in RingKind::ALL.into_iter().cycle().take(RUNS) {
+        for ring in RingKind::available().into_iter().cycle().take(RUNS) {
             let settings =
                 ExecutorSettings { pool_bytes: 8 * IO_BYTES_MAX, ring, ..ExecutorSettings::default() };
             let counter = counter.clone();

@@ -18,7 +18,7 @@ use crate::common::{on_executor, real_dir};
 
 /// With each kind of ring.
 fn on_core<F: Future<Output = ()> + 'static>(job: fn() -> F) {
-    for ring in RingKind::ALL {
+    for ring in RingKind::available() {
         let settings = ExecutorSettings { ring, ..ExecutorSettings::default() };
         start(settings, job).expect("an executor").join().expect("it ends");
     }
@@ -121,7 +121,7 @@ fn timers_end_while_the_ring_waits_for_something_that_never_comes() {
 /// What glommio's threads bring back makes it leave its tasks, and go to sleep though they could run.
 #[test]
 fn a_core_that_has_nothing_but_wakes_from_other_threads_misses_none() {
-    for ring in RingKind::ALL {
+    for ring in RingKind::available() {
         let settings = ExecutorSettings { ring, ..ExecutorSettings::default() };
         let dir = real_dir();
         let (tell, told) = std::sync::mpsc::channel();
@@ -179,8 +179,8 @@ fn writes_go_on_between_the_steps_of_one_task() {
 
 #[test]
 fn a_busy_polling_core_sleeps_only_after_its_polling_time() {
-    let sleeps = |busy_poll| {
-        let settings = ExecutorSettings { busy_poll, ring: RingKind::Own, ..ExecutorSettings::default() };
+    let sleeps = |ring, busy_poll| {
+        let settings = ExecutorSettings { busy_poll, ring, ..ExecutorSettings::default() };
         let job = || async {
             for _ in 0..10 {
                 sleep(Duration::from_millis(10)).await;
@@ -189,7 +189,9 @@ fn a_busy_polling_core_sleeps_only_after_its_polling_time() {
         };
         start(settings, job).expect("an executor").join().expect("it ends")
     };
-    assert!(sleeps(ExecutorSettings::default().busy_poll));
-    assert!(sleeps(Duration::from_micros(100)));
-    assert!(!sleeps(Duration::from_secs(60)));
+    for ring in RingKind::available().into_iter().filter(|ring| *ring != RingKind::Glommio) {
+        assert!(sleeps(ring, ExecutorSettings::default().busy_poll));
+        assert!(sleeps(ring, Duration::from_micros(100)));
+        assert!(!sleeps(ring, Duration::from_secs(60)));
+    }
 }

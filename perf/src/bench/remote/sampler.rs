@@ -21,6 +21,7 @@ type Get<'a> = &'a dyn Fn(&str) -> anyhow::Result<String>;
 struct Reading {
     at: Instant,
     version: String,
+    io_backend: Option<String>,
     started_s: Option<f64>,
     cpu_seconds: Option<f64>,
     rss_bytes: Option<f64>,
@@ -73,6 +74,7 @@ impl BrokerSampler {
             host: self.read_host(get)?,
             at: Instant::now(),
             version,
+            io_backend: crate::bench::io_backend::parse(&page),
             started_s: value("process_start_time_seconds"),
             cpu_seconds: value("process_cpu_seconds_total"),
             rss_bytes: value("process_resident_memory_bytes"),
@@ -111,6 +113,7 @@ impl BrokerSampler {
         broker.note = gaps.into_iter().flatten().map(str::to_string).reduce(|a, b| format!("{a}; {b}"));
         let Some(start) = &self.baseline else {
             broker.version = Some(now.version.clone());
+            broker.io_backend.clone_from(&now.io_backend);
             broker.machine = now.host.as_ref().map(|host| host.machine.clone());
             self.baseline = Some(now);
             return Ok(());

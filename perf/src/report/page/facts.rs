@@ -94,8 +94,9 @@ fn broker_facts(document: &RunReport) -> Vec<Fact> {
         ("Broker", escaped(&shortened(&broker.name, VALUE_SHOWN_MAX))),
         ("Address", format!("<code>{}</code>", escaped(&broker.address))),
         ("Durability", escaped(document.durability.displayed())),
-        ("Buffers", broker.buffers.word().to_string()),
+        ("Buffers", broker.buffers_text().to_string()),
     ];
+    facts.extend(broker.io_backend.as_deref().map(|backend| ("I/O backend", escaped(backend))));
     if let Some(pid) = broker.pid {
         facts.push(("Process", pid.to_string()));
     }

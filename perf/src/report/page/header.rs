@@ -49,7 +49,9 @@ fn badge_class(verdict: Verdict) -> &'static str {
 
 fn broker_words(document: &RunReport) -> String {
     let Some(cluster) = &document.remote else {
-        return format!("buffers {}", document.broker.buffers.word());
+        let backend =
+            document.broker.io_backend.as_ref().map(|name| format!("{name} · ")).unwrap_or_default();
+        return format!("{backend}buffers {}", document.broker.buffers_text());
     };
     let [replicas, in_sync, ..] = cluster.topic.rows().map(|(name, value)| format!("{name} {value}"));
     format!("{replicas} · {in_sync}")

@@ -42,9 +42,10 @@ pub(super) fn remote(document: &RunReport) -> String {
 fn overview_row(broker: &RemoteBroker) -> String {
     let hardware =
         broker.machine.as_ref().map(|machine| format!("{} · {}", machine.size(), machine.cpu_model));
+    let details: Vec<String> = hardware.into_iter().chain(broker.io_backend.clone()).collect();
     [
         titled(&format!("Broker {}", broker.id), &broker.address),
-        titled(broker.version.as_deref().unwrap_or("unknown"), &hardware.unwrap_or_default()),
+        titled(broker.version.as_deref().unwrap_or("unknown"), &details.join(" · ")),
         number(broker.busiest_core().map(units::percent)),
         number(broker.rss_bytes.map(units::bytes)),
         number(broker.written_mb_per_s().map(|rate| format!("{} MB/s", units::significant(rate)))),

@@ -3,7 +3,7 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `bind` | Binds one socket per core and listener |
-//! | `ring` | Listeners and connections on the executor's io_uring |
+//! | `ring` | Listeners and connections on the executor's io_uring or epoll |
 //! | `on_glommio` | The fallback for executors that use glommio's rings |
 //! | `tls` | TLS connections |
 //! | `any_socket` | A connection that is either plaintext or TLS |

@@ -152,7 +152,7 @@ macro_rules! held_to_the_contract {
 
 /// Runs a job on executors as the broker has them, with each kind of ring.
 fn on_ring<F: Future<Output = ()> + 'static>(rule: impl FnOnce() -> F + Copy + Send + 'static) {
-    for ring in RingKind::ALL {
+    for ring in RingKind::available() {
         let settings = ExecutorSettings { pool_bytes: 2 << 20, ring, ..ExecutorSettings::default() };
         let holds = start(settings, rule).expect("an executor").join();
         assert!(holds.is_ok(), "the rule does not hold on {ring:?}");

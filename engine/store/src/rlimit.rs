@@ -1,0 +1,12 @@
+//! Resource limits of the process.
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// Raises a soft limit to the hard limit if possible. Returns the resulting limit, or `None` if there is none.
+pub fn raise_limit(resource: Resource) -> Option<u64> {
+    let limit = getrlimit(resource);
+    if limit.current.is_some() && limit.current != limit.maximum {
+        let _ = setrlimit(resource, Rlimit { current: limit.maximum, maximum: limit.maximum });
+    }
+    getrlimit(resource).current
+}
