@@ -77,6 +77,9 @@ impl Handshake {
             while waits.is_err() && self.side.state().wants_write() {
                 drop(self.side.step(&mut [], out));
             }
+            if waits == Err(Error::NoCertificatesPresented) {
+                correct_tls12_alert(out);
+            }
             let waits = waits?;
             self.heard.drain(..discard);
             self.shown -= discard;
@@ -138,6 +141,14 @@ impl Side {
             Side::Server(tls) => follow(tls.process_tls_records(heard), out),
             Side::Client(tls) => follow(tls.process_tls_records(heard), out),
         }
+    }
+}
+
+/// rustls sends `certificate_required` in TLS 1.2 too, which does not define that alert. Only TLS 1.2 sends it unencrypted.
+fn correct_tls12_alert(out: &mut [u8]) {
+    // The record header of an alert, followed by the level "fatal".
+    if let [.., 21, 3, 3, 0, 2, 2, description] = out {
+        *description = rustls::AlertDescription::BadCertificate.into();
     }
 }
 

@@ -7,7 +7,7 @@ use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError, Error};
 
-use crate::certificate::{allows_server_auth, check_validity, is_ca, is_self_issued, parse};
+use crate::certificate::{SERVER_AUTH, allows_purpose, check_validity, is_ca, is_self_issued, parse};
 use crate::keys::Identity;
 use crate::tls::{ServerTlsOptions, TlsError, server_verifier};
 use crate::trust::BrokerCertVerifier;
@@ -55,7 +55,7 @@ impl From<Error> for CertificateDefect {
 pub fn check_for_clients(identity: &Identity, now: UnixTime) -> Result<(), CertificateDefect> {
     let certificate = parse(identity.chain.first().ok_or(Error::NoCertificatesPresented)?)?;
     check_validity(&certificate, now)?;
-    if allows_server_auth(&certificate) { Ok(()) } else { Err(CertificateDefect::Usage) }
+    if allows_purpose(&certificate, SERVER_AUTH) { Ok(()) } else { Err(CertificateDefect::Usage) }
 }
 
 /// Checks a certificate in both TLS roles, as a broker with the same trust store would.

@@ -1,8 +1,8 @@
-//! Certificates that are trusted by themselves, and names that need not fit.
+//! Certificate verifiers that extend webpki with what Java accepts:
 //!
-//! Java trusts whatever certificate lies in a trust store, also one that signed itself and may sign others: that is what
-//! `openssl req -x509` makes, and what people try first. Only CA certificates vouch for others; any other entry must
-//! match exactly.
+//! - A certificate that is itself in the trust store. Only CA certificates vouch for others.
+//! - A version 1 or `CA:TRUE` peer certificate whose direct issuer is in the trust store.
+//! - A host name in the common name, or no host name verification at all.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,8 +14,12 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use x509_cert::der::asn1::ObjectIdentifier;
 
-use crate::certificate::{check_validity, parse};
+use crate::certificate::{
+    CLIENT_AUTH, SERVER_AUTH, check_peer_usage, check_validity, common_name_matches, has_ca_flag,
+    has_name_constraints, parse,
+};
 use crate::x509_v1::{Issuers, V1Certificate};
 
 /// What is trusted beside what webpki trusts.
@@ -28,16 +32,44 @@ pub(crate) struct ExtraTrust {
 }
 
 impl ExtraTrust {
-    /// Whether this one is known, or of version 1; `None` where it is for webpki to say.
-    fn judge(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> Option<Result<(), Error>> {
-        let is_known = self.certificates.iter().any(|known| known == certificate);
-        let signed =
-            if is_known { Ok(()) } else { self.issuers.check_issuer(&V1Certificate::read(certificate)?) };
-        Some(signed.and_then(|()| {
-            let certificate = parse(certificate)?;
-            self.issuers.check_revoked(&certificate)?;
-            check_validity(&certificate, now)
-        }))
+    /// Verifies a certificate that webpki would not accept. Returns `false` if the decision is left to webpki.
+    fn verify(
+        &self,
+        der: &CertificateDer<'_>,
+        purpose: ObjectIdentifier,
+        now: UnixTime,
+    ) -> Result<bool, Error> {
+        let Ok(certificate) = parse(der) else { return Ok(false) };
+        if !self.certificates.iter().any(|known| known == der) {
+            if !has_ca_flag(&certificate) && V1Certificate::read(der).is_none() {
+                return Ok(false);
+            }
+            self.issuers.check_issuer(&certificate)?;
+            check_peer_usage(&certificate, purpose)?;
+        }
+        self.issuers.check_revoked(&certificate)?;
+        check_validity(&certificate, now).map(|()| true)
+    }
+
+    /// Whether a verified certificate names `host` in its common name. webpki does not apply name constraints to that field, so
+    /// it does not count below a CA that has any.
+    fn accepts_common_name(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+    ) -> bool {
+        let Ok(chain) = [own].into_iter().chain(intermediates).map(parse).collect::<Result<Vec<_>, _>>()
+        else {
+            return false;
+        };
+        let mut constrained =
+            self.certificates.iter().filter_map(|der| parse(der).ok()).filter(has_name_constraints);
+        common_name_matches(&chain[0], host)
+            && !chain.iter().any(has_name_constraints)
+            && !constrained.any(|ca| {
+                chain.iter().any(|one| one.tbs_certificate().issuer() == ca.tbs_certificate().subject())
+            })
     }
 }
 
@@ -65,25 +97,25 @@ impl ServerCertVerifier for BrokerCertVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Some(judged) = self.known.judge(end_entity, now) {
-            judged?;
-            match V1Certificate::read(end_entity) {
-                _ if !self.checks_names => {}
-                Some(old) if old.is_for(server_name) => {}
-                Some(_) => return Err(CertificateError::NotValidForName.into()),
-                None => verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?,
-            }
-            return Ok(ServerCertVerified::assertion());
-        }
-        let by_authority = self.by_authority.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-        let judged =
-            by_authority.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
-        match judged {
+        let result = if !self.known.verify(end_entity, SERVER_AUTH, now)? {
+            let by_authority = self.by_authority.as_ref().ok_or(CertificateError::UnknownIssuer)?;
+            by_authority
+                .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
+                .map(drop)
+        } else if self.checks_names && V1Certificate::read(end_entity).is_none() {
+            verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)
+        } else {
+            Err(CertificateError::NotValidForName.into())
+        };
+        match result {
+            // The name is checked last, so the chain is valid.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if !self.checks_names => Ok(ServerCertVerified::assertion()),
-            judged => judged,
+            )) if !self.checks_names
+                || self.known.accepts_common_name(end_entity, intermediates, server_name) => {}
+            result => result?,
         }
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -150,8 +182,8 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if let Some(judged) = self.known.judge(end_entity, now) {
-            return judged.map(|()| ClientCertVerified::assertion());
+        if self.known.verify(end_entity, CLIENT_AUTH, now)? {
+            return Ok(ClientCertVerified::assertion());
         }
         let by_authority = self.by_authority.as_ref().ok_or(CertificateError::UnknownIssuer)?;
         by_authority.verify_client_cert(end_entity, intermediates, now)

@@ -6,19 +6,15 @@
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, ServerName, SignatureVerificationAlgorithm,
-};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, SignatureVerificationAlgorithm};
 use rustls::{CertificateError, DigitallySignedStruct, Error};
 use x509_cert::crl::{CertificateList, TbsCertList};
 use x509_cert::der::asn1::AnyRef;
-use x509_cert::der::oid::AssociatedOid;
 use x509_cert::der::{Decode, Encode};
-use x509_cert::ext::pkix::NameConstraints;
 use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 use x509_cert::{Certificate, Version};
 
-use crate::certificate::is_ca;
+use crate::certificate::{has_name_constraints, is_ca};
 
 /// Such a certificate.
 pub(crate) struct V1Certificate(Certificate);
@@ -42,13 +38,6 @@ impl V1Certificate {
             .then_some(V1Certificate(certificate))
     }
 
-    /// Whether its common name is this host name: it has no other place for one, and Java and OpenSSL look there too.
-    pub(crate) fn is_for(&self, called: &ServerName<'_>) -> bool {
-        let ServerName::DnsName(called) = called else { return false };
-        let name = self.0.tbs_certificate().subject().common_name().ok().flatten();
-        name.is_some_and(|name| name.value().eq_ignore_ascii_case(called.as_ref()))
-    }
-
     fn key(&self) -> &SubjectPublicKeyInfoOwned {
         self.0.tbs_certificate().subject_public_key_info()
     }
@@ -60,15 +49,11 @@ impl Issuers {
         revoked: &[CertificateRevocationListDer<'_>],
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Issuers {
-        let is_free = |authority: &Certificate| {
-            let mut extensions = authority.tbs_certificate().extensions().into_iter().flatten();
-            extensions.all(|extension| extension.extn_id != NameConstraints::OID)
-        };
         let authorities = trusted
             .iter()
             .filter(|der| is_ca(der))
             .filter_map(|der| Certificate::from_der(der).ok())
-            .filter(is_free);
+            .filter(|authority| !has_name_constraints(authority));
         let list = |der: &CertificateRevocationListDer<'_>| {
             CertificateList::from_der(der).ok().map(|list: CertificateList| list.tbs_cert_list)
         };
@@ -92,7 +77,7 @@ impl Issuers {
     }
 
     /// Whether one of the authorities has signed it.
-    pub(crate) fn check_issuer(&self, V1Certificate(certificate): &V1Certificate) -> Result<(), Error> {
+    pub(crate) fn check_issuer(&self, certificate: &Certificate) -> Result<(), Error> {
         let signed = certificate.tbs_certificate();
         // As it was read, so that nothing counts but what was signed.
         let message = signed.to_der().map_err(|_| CertificateError::BadEncoding)?;
@@ -107,6 +92,7 @@ impl Issuers {
             authorities.filter(|a| a.subject() == signed.issuer()).map(|a| a.subject_public_key_info());
         match keys.any(|key| is_signed(key, algorithms(), &message, signature)) {
             true => Ok(()),
+            false if signed.version() != Version::V1 => Err(CertificateError::UnknownIssuer.into()),
             false => {
                 Err(CertificateError::Other(rustls::OtherError(std::sync::Arc::new(UntrustedV1Issuer)))
                     .into())

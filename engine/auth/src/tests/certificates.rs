@@ -424,3 +424,84 @@ fn an_interbroker_certificate_must_allow_both_tls_roles() {
     assert_eq!(check(vec![Usage::ServerAuth, Usage::ClientAuth]), Ok(()));
     assert_eq!(check(Vec::new()), Ok(()));
 }
+
+#[test]
+fn the_common_name_is_the_host_name_only_without_dns_alternatives() {
+    let connects = |world: &World, name: &str, alternatives: &[&str], host: &str| {
+        let identity = world.signs(name, |params| {
+            params.is_ca = IsCa::ExplicitNoCa;
+            let names: Vec<_> = alternatives.iter().map(|name| (*name).to_owned()).collect();
+            params.subject_alt_names = CertificateParams::new(names).unwrap().subject_alt_names;
+        });
+        let server = ServerTlsOptions { identities: vec![identity], ..ServerTlsOptions::default() };
+        assert!(meet(&server, &World::new().client(None), host).is_err(), "another CA");
+        meet(&server, &world.client(None), host).is_ok()
+    };
+    let world = World::new();
+    assert!(connects(&world, "broker", &[], "BROKER"));
+    assert!(connects(&world, "broker", &["192.0.2.1"], "broker"));
+    assert!(connects(&world, "*.example.org", &[], "a.example.org"));
+    assert!(!connects(&world, "*.example.org", &[], "a.b.example.org"));
+    assert!(!connects(&world, "broker", &[], "other"));
+    assert!(!connects(&world, "broker", &["other"], "broker"));
+    assert!(!connects(&world, "192.0.2.1", &[], "192.0.2.1"));
+
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let permitted_subtrees = vec![rcgen::GeneralSubtree::DnsName("example.org".to_owned())];
+    params.name_constraints =
+        Some(rcgen::NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+    let constrained =
+        World { authority: CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap() };
+    assert!(connects(&constrained, "a", &["a.example.org"], "a.example.org"));
+    assert!(!connects(&constrained, "broker", &[], "broker"));
+}
+
+#[test]
+fn a_peer_certificate_may_have_the_ca_flag() {
+    let world = World::new();
+    let trusted = Identity { chain: world.trusted(), ..world.signs("unused", |_| {}) };
+    let accepted = |issuer: &World, change: fn(&mut CertificateParams)| {
+        let shown = issuer.signs("app", |params| {
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            change(params);
+        });
+        is_accepted(&shown, &trusted)
+    };
+    assert_eq!(accepted(&world, |_| {}), [true; 2]);
+    assert_eq!(accepted(&World::new(), |_| {}), [false; 2]);
+    assert_eq!(accepted(&world, |params| params.not_after = date_time_ymd(2021, 1, 1)), [false; 2]);
+    assert_eq!(accepted(&world, |params| params.key_usages = vec![KeyUsagePurpose::KeyCertSign]), [false; 2]);
+    let for_clients = accepted(&world, |params| {
+        params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth]
+    });
+    assert_eq!(for_clients, [true, false]);
+}
+
+#[test]
+fn a_missing_client_certificate_gets_an_alert_of_the_negotiated_version() {
+    use crate::handshake::Handshake;
+    use rustls::AlertDescription::{BadCertificate, CertificateRequired};
+    let world = World::new();
+    for (version, alert) in [("TLSv1.2", BadCertificate), ("TLSv1.3", CertificateRequired)] {
+        let options = ServerTlsOptions {
+            identities: vec![world.signs("broker", |_| {})],
+            client_auth: ClientAuth::Required,
+            trusted: world.trusted(),
+            revoked: Vec::new(),
+            ciphers: Ciphers { versions: vec![version.to_owned()], suites: Vec::new() },
+        };
+        let mut server = Handshake::server(options.build().unwrap()).unwrap();
+        let mut client =
+            ClientConnection::new(world.client(None).build().unwrap(), "broker".try_into().unwrap()).unwrap();
+        let error = (0..3).find_map(|_| {
+            let (mut request, mut response) = (Vec::new(), Vec::new());
+            client.write_tls(&mut request).unwrap();
+            server.hear(&request);
+            let _ = server.advance(&mut response);
+            client.read_tls(&mut &response[..]).unwrap();
+            client.process_new_packets().err()
+        });
+        assert_eq!(error, Some(rustls::Error::AlertReceived(alert)));
+    }
+}

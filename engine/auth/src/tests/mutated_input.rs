@@ -13,7 +13,7 @@ use crate::scram::{Client, ClientFirst, Credential, Exchange, Hash};
 use crate::subject::{MappingRules, distinguished_name};
 use crate::tls::Ciphers;
 use crate::token::{KeySet, Rules, of_message, verify};
-use crate::x509_v1::{Issuers, V1Certificate};
+use crate::x509_v1::Issuers;
 
 /// Of a property that makes keys.
 pub(super) const CASES: u32 = 64;
@@ -94,8 +94,8 @@ proptest! {
         let spoilt = CertificateDer::from(spoil(&sound, &edits));
         let _ = distinguished_name(&spoilt);
         let issuers = Issuers::new(&trusted, &[], algorithms);
-        prop_assert!(issuers.check_issuer(&V1Certificate::read(&sound).unwrap()).is_ok());
-        if V1Certificate::read(&spoilt).is_some_and(|read| issuers.check_issuer(&read).is_ok()) {
+        prop_assert!(issuers.check_issuer(&crate::certificate::parse(&sound).unwrap()).is_ok());
+        if crate::certificate::parse(&spoilt).is_ok_and(|read| issuers.check_issuer(&read).is_ok()) {
             prop_assert_eq!(spoilt, sound);
         }
     }
