@@ -112,10 +112,9 @@ impl Tokens<'_> {
     /// A word, a quoted text without its quotes, or one of `=;{}`. Comments are passed over.
     fn next(&mut self) -> Result<Option<String>, &'static str> {
         self.0 = self.0.trim_start();
-        while let Some((_, end)) =
-            [("//", "\n"), ("/*", "*/")].iter().find(|(start, _)| self.0.starts_with(start))
-        {
-            self.0 = self.0[2..].split_once(end).map_or("", |(_, rest)| rest.trim_start());
+        while let Some((start @ ("//" | "/*"), comment)) = self.0.split_at_checked(2) {
+            let end = if start == "//" { comment.split_once(['\n', '\r']) } else { comment.split_once("*/") };
+            self.0 = end.map_or("", |(_, rest)| rest.trim_start());
         }
         let Some(first) = self.0.chars().next() else { return Ok(None) };
         match first {

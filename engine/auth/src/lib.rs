@@ -15,25 +15,29 @@
 //! | `subject` | distinguished names and principal mapping rules |
 //! | `java_regex` | regular expressions in Java's syntax |
 //! | `config_provider` | placeholders for secrets in settings |
+//! | `config_file` | reads properties, JAAS and secret files |
+//! | `jvm_options` | the system properties in `KAFKA_OPTS` |
 //! | `jaas` | parses JAAS configuration |
 //! | `scram` | SCRAM client and server (RFC 5802) |
 //! | `token` | validates signed JWTs (RFC 7515) against a JWKS |
 //! | `delegation` | delegation token HMACs (KIP-48) |
 //! | `sasl` | SASL mechanisms and their client side |
 //!
-//! The crate works on byte buffers and uses no files, sockets or clocks. The caller supplies randomness, except
+//! Apart from `config_file`, the crate works on byte buffers and uses no files, sockets or clocks. The caller supplies randomness, except
 //! for TLS and key generation.
 //!
 //! Secrets never appear in `Debug` output or errors, and are always compared in constant time.
 
 pub mod authority;
 mod certificate;
+pub mod config_file;
 pub mod config_provider;
 pub mod delegation;
 pub mod handshake;
 pub mod jaas;
 pub mod java_regex;
 mod jks;
+pub mod jvm_options;
 pub mod keys;
 pub mod own_certificate;
 pub mod records;

@@ -66,7 +66,9 @@ pub(super) fn parse_overrides(value: &str, default: u32) -> Result<BTreeMap<IpAd
             limits.insert(Ipv4Addr::LOCALHOST.into(), count);
             limits.insert(Ipv6Addr::LOCALHOST.into(), count);
         } else if count < default {
-            return Err(refuse(format!("host names are not resolved: write the IP address of {host}")));
+            return Err(refuse(format!(
+                "the host name is unknown, or was set after startup: write the IP address of {host}"
+            )));
         }
     }
     Ok(limits)

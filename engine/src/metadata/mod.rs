@@ -5,6 +5,10 @@
 //! | `image` | topics, partitions, brokers, settings and producer IDs at one log position |
 //! | `topics` | the image's topics, with structural sharing and indexes of pending work |
 //! | `broker` | broker registrations |
+//! | `partition_state` | a partition's replicas, leader and epochs |
+//! | `directories`, `replica_location` | the log directories of brokers and replicas |
+//! | `move_intent` | the local commit point of a move between log directories |
+//! | `cluster_name` | the cluster ID that clients see |
 //! | `access` | ACLs, SCRAM credentials and quotas |
 //! | `delegation` | delegation tokens |
 //! | `voters` | the quorum's voter set after membership changes |
@@ -32,13 +36,18 @@ mod ballot;
 mod bootstrap;
 mod broker;
 pub(crate) mod bytes;
+pub mod cluster_name;
 mod delegation;
+mod directories;
 mod entry;
 mod image;
 mod log;
+mod move_intent;
 mod offline;
+mod partition_state;
 mod progress;
 mod record;
+mod replica_location;
 mod starts;
 pub mod storage;
 #[cfg(test)]
@@ -56,13 +65,17 @@ pub use bootstrap::{QuorumMembership, belongs, bind, cluster_of, is_offered, off
 pub use broker::{Broker, BrokerSession, Endpoint};
 pub use bytes::Malformed;
 pub use delegation::{DelegationToken, DelegationTokens};
+pub(crate) use directories::locate;
+pub use directories::{BrokerDirectory, DirectoryHealth, METADATA_DIRECTORY, ReplicaDirectory};
 pub use entry::{EncodedEntry, Entry, encode_records};
 pub use image::{ApplyError, GroupConfigs, Image, Position, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
 pub use log::{AppendError, LOG_BYTES_MAX, MetadataLog, OpenError, RecoveredMetadataLog, SNAPSHOT_BYTES_MAX};
 pub(crate) use log::{ballot_name, deleted_topics};
+pub use move_intent::MoveIntent;
 pub use offline::{StoredMetadata, has_journals, replace_metadata};
+pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};
-pub use record::{ConfigResource, ELR_LEVEL, METADATA_VERSION, MetadataRecord, PartitionState, Reassignment};
+pub use record::{ConfigResource, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, MetadataRecord};
 pub use starts::StartHistory;
 pub use topics::{BrokerPartitionCounts, Partition, Topic, folded};
 pub(crate) use unflushed::{read_unflushed, write_unflushed};

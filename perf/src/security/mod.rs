@@ -6,6 +6,7 @@
 //! | `settings` | Merges flags and property files |
 //! | `profiles` | Stores settings under a name |
 //! | `secrets` | Resolves `${env:…}` and `${file:…}`; hides secrets from the process list and reports |
+//! | `jaas_file` | Takes the login from the JAAS file in `KAFKA_OPTS` |
 //! | `tls` | Loads trusted CAs and the client certificate |
 //! | `sasl` | Selects the mechanism and credentials |
 //! | `portable` | Transfers settings and their files to benchmark workers |
@@ -16,6 +17,7 @@
 //! - A setting that requests unsupported protection is rejected rather than ignored.
 
 pub(crate) mod certificate;
+mod jaas_file;
 mod names;
 pub(crate) mod portable;
 pub mod profiles;
@@ -119,7 +121,7 @@ fn profile(settings: &Settings) -> anyhow::Result<ClientProfile> {
     let enabled = settings.switch(Key::TlsEnabled)?;
     let (encrypts, logs_in) = match settings.get(Key::Protocol).map(str::to_ascii_uppercase).as_deref() {
         // As rpk has it: who names an authority or a user means to use them.
-        None => (enabled.unwrap_or(tls::is_implied(settings)), sasl::is_implied(settings)),
+        None => (enabled.unwrap_or(tls::is_implied(settings)), settings.has_credentials()),
         Some("PLAINTEXT") => (false, false),
         Some("SSL") => (true, false),
         Some("SASL_PLAINTEXT") => (false, true),

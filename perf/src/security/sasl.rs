@@ -9,11 +9,6 @@ use super::names::Key;
 use super::settings::Settings;
 use crate::load::access::{Credentials, Sasl};
 
-/// Whether something is set that makes sense with a login alone.
-pub(super) fn is_implied(settings: &Settings) -> bool {
-    settings.has_any(&[Key::Jaas, Key::User, Key::Password, Key::Token, Key::TokenUrl])
-}
-
 pub(super) fn login(settings: &Settings) -> anyhow::Result<Sasl> {
     let module = settings.get(Key::Jaas).map(LoginModule::parse).transpose();
     let module = module.map_err(|why| anyhow!("sasl.jaas.config: {why}"))?.unwrap_or_default();

@@ -5,30 +5,19 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Error, anyhow};
+use auth::config_file;
 use auth::config_provider::{ConfigProvider, ValueLocation, expand};
-use java_properties::PropertiesIter;
 
 use super::names::is_secret;
-use crate::text;
-
-/// More than any file of settings has, bytes.
-const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// How the variables begin that [`leave_process_list`] moves secrets to. Brokers take `RINGLOG_…` for their settings.
 const MOVED: &str = "HIDDEN_ARGUMENT_";
 
 /// The settings in a Java property file, in its order.
 pub(super) fn properties(path: &Path) -> anyhow::Result<Vec<(String, String)>> {
-    let text = text::read(path, FILE_BYTES_MAX)?;
-    let mut found = Vec::new();
-    PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8)
-        .read_into(|name, value| found.push((name, value.trim().to_owned())))
-        // Its own words may quote the line.
-        .map_err(|e| {
-            anyhow!("line {} of {} is not a valid property", e.line_number().unwrap_or(1), path.display())
-        })?;
-    Ok(found)
+    let entries = config_file::read_properties(path).map_err(Error::msg)?;
+    Ok(entries.into_iter().map(|(name, value)| (name, value.trim().to_owned())).collect())
 }
 
 /// A value with its references replaced: `${env:NAME}`, `${file:PATH:KEY}` and `${dir:PATH:FILE}` as Kafka's config
@@ -70,12 +59,9 @@ fn look_up(provider: ConfigProvider, place: &str) -> anyhow::Result<String> {
         ValueLocation::Variable(name) => {
             std::env::var(name).map_err(|_| anyhow!("the environment variable {name} is not set"))
         }
-        ValueLocation::File(path) => {
-            Ok(text::read(&path, FILE_BYTES_MAX)?.trim_end_matches(['\r', '\n']).to_owned())
-        }
+        ValueLocation::File(path) => config_file::read_value(&path).map_err(Error::msg),
         ValueLocation::Property(path, key) => {
-            let found = properties(&path)?.into_iter().rfind(|(name, _)| name == key);
-            found.map(|(_, value)| value).with_context(|| format!("{} has no property {key}", path.display()))
+            Ok(config_file::read_property(&path, key).map_err(Error::msg)?.trim().to_owned())
         }
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 
 use super::names::{self, Key};
-use super::secrets;
+use super::{jaas_file, secrets};
 
 /// Each setting that was given: under which name, and its value.
 pub(super) struct Settings(BTreeMap<Key, (String, String)>);
@@ -36,7 +36,25 @@ impl Settings {
         for (name, value) in given.values_mut() {
             *value = secrets::resolve(value).with_context(|| name.clone())?;
         }
-        Ok(Settings(given))
+        Settings(given).with_jaas_file()
+    }
+
+    /// Falls back to the JAAS file if the protocol needs a login and the settings have none.
+    fn with_jaas_file(mut self) -> anyhow::Result<Settings> {
+        let needs_login =
+            self.get(Key::Protocol).is_some_and(|name| name.to_ascii_uppercase().starts_with("SASL_"));
+        if needs_login
+            && !self.has_credentials()
+            && let Ok(options) = std::env::var(auth::jvm_options::VARIABLE)
+            && let Some(login) = jaas_file::client_login(&options)?
+        {
+            self.0.insert(Key::Jaas, ("sasl.jaas.config".to_owned(), secrets::resolve(&login)?));
+        }
+        Ok(self)
+    }
+
+    pub(super) fn has_credentials(&self) -> bool {
+        self.has_any(&[Key::Jaas, Key::User, Key::Password, Key::Token, Key::TokenUrl])
     }
 
     /// Each setting with its name and resolved value.

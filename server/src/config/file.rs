@@ -1,16 +1,10 @@
 //! A file of settings: TOML, or a `server.properties` of Apache Kafka.
 
-use std::borrow::Cow;
-use std::io::Read;
 use std::path::Path;
 
-use encoding_rs::{Encoding, UTF_8, mem::decode_latin1};
-use java_properties::PropertiesIter;
+use auth::config_file::{parse_properties, read_text};
 
 use super::InvalidConfig;
-
-/// The largest file of settings or secrets, in bytes.
-const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// What stands in a file, in its order.
 pub(super) struct ConfigFile {
@@ -26,7 +20,8 @@ pub(super) struct ConfigFile {
 /// It cannot be read, or is neither of the two.
 pub(super) fn read(path: &Path) -> Result<ConfigFile, InvalidConfig> {
     let shown = path.display();
-    let text = read_text(path).map_err(|reason| InvalidConfig(format!("the configuration file {reason}")))?;
+    let unusable = |reason| InvalidConfig(format!("the configuration file {reason}"));
+    let text = read_text(path).map_err(unusable)?;
     if let Some(form) = neither(path, &text) {
         return Err(InvalidConfig(format!(
             "the configuration file {shown} is {form}, which is not supported: use a server.properties file, or TOML \
@@ -36,9 +31,8 @@ pub(super) fn read(path: &Path) -> Result<ConfigFile, InvalidConfig> {
     let table = text.parse::<toml::Table>();
     let is_kafkas = is_properties(path, &text, table.as_ref().ok());
     let values = if is_kafkas {
-        properties(&text).map_err(|e| {
-            InvalidConfig(format!("the configuration file {shown} is not a valid properties file: {e}"))
-        })?
+        let entries = parse_properties(path, &text).map_err(unusable)?;
+        entries.into_iter().map(|(name, value)| (name, unquoted(&value).to_owned())).collect()
     } else {
         let table = table.map_err(|e| {
             let hint = if has_sections(&text) {
@@ -51,48 +45,6 @@ pub(super) fn read(path: &Path) -> Result<ConfigFile, InvalidConfig> {
         sections(table, path)?
     };
     Ok(ConfigFile { values, is_kafkas })
-}
-
-/// Reads a text file in any supported encoding. An error begins with the path.
-pub(super) fn read_text(path: &Path) -> Result<String, String> {
-    let (shown, mut bytes) = (path.display(), Vec::new());
-    std::fs::File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|e| format!("{shown} cannot be read: {e}"))?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("{shown} is larger than {FILE_BYTES_MAX} bytes"));
-    }
-    decode(&bytes)
-        .map(Cow::into_owned)
-        .ok_or_else(|| format!("{shown} mixes UTF-8 with another encoding: save it as UTF-8"))
-}
-
-/// Reads one value of a properties file. Errors never quote the file, which may hold secrets.
-pub(super) fn read_property(path: &Path, key: &str) -> Result<String, String> {
-    let mut found = None;
-    PropertiesIter::new_with_encoding(read_text(path)?.as_bytes(), UTF_8)
-        .read_into(|name, value| {
-            if name == key {
-                found = Some(value);
-            }
-        })
-        .map_err(|e| format!("line {} of {} is malformed", e.line_number().unwrap_or(1), path.display()))?;
-    found.ok_or_else(|| format!("{} has no property {key}", path.display()))
-}
-
-/// Text as it is saved on any system: UTF-8, UTF-16 by its mark, else Latin-1, in which Java reads such files. `None`
-/// if it is partly UTF-8: what the rest is nobody knows.
-fn decode(bytes: &[u8]) -> Option<Cow<'_, str>> {
-    if let Some((encoding, _)) = Encoding::for_bom(bytes) {
-        return Some(encoding.decode(bytes).0);
-    }
-    match String::from_utf8_lossy(bytes) {
-        Cow::Borrowed(text) => Some(text.into()),
-        Cow::Owned(text) if text.chars().all(|c| c.is_ascii() || c == char::REPLACEMENT_CHARACTER) => {
-            Some(decode_latin1(bytes))
-        }
-        Cow::Owned(_) => None,
-    }
 }
 
 /// What a file is that nothing here reads. Its lines would pass for properties that nobody knows.
@@ -131,14 +83,9 @@ fn has_text(table: &toml::Table) -> bool {
     })
 }
 
-fn properties(text: &str) -> Result<Vec<(String, String)>, java_properties::PropertiesError> {
-    let mut out = Vec::new();
-    PropertiesIter::new_with_encoding(text.as_bytes(), UTF_8).read_into(|name, value| {
-        // No value of Kafka's begins and ends like that: somebody knows it from the shell.
-        let bare = value.trim().strip_prefix('"').and_then(|v| v.strip_suffix('"')).map(str::to_owned);
-        out.push((name, bare.unwrap_or(value)));
-    })?;
-    Ok(out)
+/// Removes shell-style quotes, which no broker setting needs around its value.
+fn unquoted(value: &str) -> &str {
+    value.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(value)
 }
 
 fn sections(table: toml::Table, path: &Path) -> Result<Vec<(String, String)>, InvalidConfig> {

@@ -1,14 +1,16 @@
-//! Converts the JAAS file that `KAFKA_OPTS` names into settings.
+//! Converts the JAAS file that `KAFKA_OPTS` names, or Bitnami's `kafka_jaas.conf`, into settings.
 //!
 //! The section `KafkaServer` becomes `sasl.jaas.config`. A section `LISTENER.KafkaServer` replaces it for that listener.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use auth::config_provider::expand;
+use auth::config_file;
 use auth::jaas::LoginModule;
+use auth::jvm_options::{self, JvmOptions};
 
-use super::{InvalidConfig, file};
+use super::InvalidConfig;
+use super::container::Environment;
 
 pub(super) const SETTING: &str = "sasl.jaas.config";
 
@@ -22,29 +24,27 @@ pub(super) struct JaasFile {
     pub(super) read_error: Option<String>,
 }
 
-pub(super) fn read(env: &[(String, String)]) -> Result<JaasFile, InvalidConfig> {
-    let options =
-        env.iter().filter(|(name, _)| name == "KAFKA_OPTS").flat_map(|(_, all)| all.split_whitespace());
-    let properties: BTreeMap<&str, &str> =
-        options.filter_map(|option| option.strip_prefix("-D")?.split_once('=')).collect();
-    let Some(path) = properties.get("java.security.auth.login.config") else {
+pub(super) fn read(env: &Environment<'_>) -> Result<JaasFile, InvalidConfig> {
+    let options = JvmOptions::parse(env.get(jvm_options::VARIABLE).unwrap_or_default());
+    let Some(path) = options.jaas_file().map(Path::to_owned).or_else(|| env.bitnami_file("kafka_jaas.conf"))
+    else {
         return Ok(JaasFile::default());
     };
-    // Java also accepts `==PATH` and a file URL.
-    let path = path.trim_start_matches('=').trim_start_matches("file:");
-    match file::read_text(Path::new(path)) {
-        Ok(text) => {
-            settings(&text, &properties).map(|settings| JaasFile { settings, read_error: None }).map_err(
-                |reason| InvalidConfig(format!("invalid JAAS file {path} (set in KAFKA_OPTS): {reason}")),
-            )
-        }
+    match config_file::read_text(&path) {
+        Ok(text) => settings(&text, &options)
+            .map(|settings| JaasFile { settings, read_error: None })
+            .map_err(|reason| InvalidConfig(format!("invalid JAAS file {}: {reason}", path.display()))),
         Err(reason) => {
-            Ok(JaasFile { read_error: Some(format!("the JAAS file {reason}")), ..JaasFile::default() })
+            let source = if options.jaas_file().is_some() { " (set in KAFKA_OPTS)" } else { "" };
+            Ok(JaasFile {
+                read_error: Some(format!("the JAAS file {reason}{source}")),
+                ..JaasFile::default()
+            })
         }
     }
 }
 
-fn settings(text: &str, properties: &BTreeMap<&str, &str>) -> Result<BTreeMap<String, String>, String> {
+fn settings(text: &str, options: &JvmOptions<'_>) -> Result<BTreeMap<String, String>, String> {
     let mut settings = BTreeMap::new();
     for (section, mut modules) in LoginModule::sections(text)? {
         let name = match section.strip_suffix(".KafkaServer") {
@@ -57,17 +57,8 @@ fn settings(text: &str, properties: &BTreeMap<&str, &str>) -> Result<BTreeMap<St
             None => continue,
         };
         modules.retain(|module| MODULES.contains(&module.class.as_str()));
-        for (option, value) in modules.iter_mut().flat_map(|module| &mut module.options) {
-            // Java replaces `${NAME}` by a system property. Placeholders of config providers are resolved later.
-            *value = expand(value, |name| match properties.get(name) {
-                Some(value) => Ok(Some((*value).to_owned())),
-                None if name.contains(':') => Ok(None),
-                None => {
-                    Err(format!("{option} in {section} uses a system property that KAFKA_OPTS does not set"))
-                }
-            })?;
-        }
-        if settings.insert(name, modules.iter().map(LoginModule::to_setting).collect()).is_some() {
+        let entries = modules.into_iter().map(|module| options.to_setting(&section, module));
+        if settings.insert(name, entries.collect::<Result<_, _>>()?).is_some() {
             return Err(format!("the section {section} appears twice"));
         }
     }

@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path};
 
+use auth::config_file;
 use auth::config_provider::{ConfigProvider, ValueLocation, expand};
 use auth::java_regex::JavaRegex;
 use engine::config::Layer;
 
-use super::{InvalidConfig, file};
-
-const PREFIX: &str = "config.providers.";
+use super::InvalidConfig;
+use super::known::PROVIDER_PREFIX as PREFIX;
 
 /// Whether a setting gives a provider's class or one of its parameters.
 pub(super) fn is_declaration(name: &str) -> bool {
@@ -60,11 +60,11 @@ impl Providers<'_> {
             ValueLocation::Variable(name) => self.variable(alias, name),
             ValueLocation::File(path) => {
                 self.check_path(alias, &path)?;
-                Ok(file::read_text(&path)?.trim_end_matches(['\r', '\n']).to_owned())
+                config_file::read_value(&path)
             }
             ValueLocation::Property(path, key) => {
                 self.check_path(alias, &path)?;
-                file::read_property(&path, key)
+                config_file::read_property(&path, key)
             }
         }
     }

@@ -207,3 +207,19 @@ fn lists_of_eligible_leaders_are_empty_and_never_null() {
     assert_eq!(partition.eligible_leader_replicas, Some(Vec::new()));
     assert_eq!(partition.last_known_elr, Some(Vec::new()));
 }
+
+#[test]
+fn the_cluster_id_setting_applies_only_to_a_new_cluster() {
+    let id = |broker: &Broker| {
+        let body = broker.client().call(1, &describe_cluster::Request::default());
+        describe_cluster::Response::decode(1, &mut Reader::new(&body)).unwrap().cluster_id.into_owned()
+    };
+    // Common in Compose files, although it is not the notation of any UUID.
+    for configured in ["abcdefghijklmnopqrstuv", ""] {
+        let mut broker = Broker::start(&[&format!("cluster.id={configured}")]);
+        let first = id(&broker);
+        assert!(first.len() == 22 && first.starts_with(configured), "{first}");
+        broker.restart_with("cluster.id=other");
+        assert_eq!(id(&broker), first);
+    }
+}

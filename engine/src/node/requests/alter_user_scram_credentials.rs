@@ -50,8 +50,12 @@ fn upsertion(new: &Upsertion<'_>) -> Result<CredentialChange, ApiError> {
         Ok(count) => count,
         Err(_) => return refused("Too few iterations".to_owned()),
     };
-    if new.salt.len() > SALT_BYTES_MAX || new.salted_password.len() != key.hash.bytes() {
-        return refused("invalid salt or salted password length".to_owned());
+    if new.salt.len() > SALT_BYTES_MAX {
+        return refused(format!("the salt is longer than {SALT_BYTES_MAX} bytes"));
+    }
+    // As in Kafka, any other length is stored. An empty value would let every client compute the proof.
+    if new.salted_password.is_empty() {
+        return refused("the salted password is empty".to_owned());
     }
     let credential = Credential::of_salted(key.hash, new.salted_password, new.salt.to_vec(), iterations);
     Ok((key, Some(credential)))

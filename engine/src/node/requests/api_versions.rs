@@ -55,7 +55,7 @@ fn check_intended_broker<R: Runtime>(call: &ApiCall<'_, R>, request: &Request<'_
     match (request.cluster_id, request.node_id) {
         (None, ANY_NODE) => None,
         (None, _) | (Some(_), ANY_NODE) => Some(ErrorCode::InvalidRequest),
-        (Some(cluster), id) if cluster == node.cluster_name() && node.has_node_id(id) => None,
+        (Some(cluster), id) if cluster == call.core.cluster_name() && node.has_node_id(id) => None,
         (Some(_), _) => Some(ErrorCode::RebootstrapRequired),
     }
 }

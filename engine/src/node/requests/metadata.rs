@@ -86,7 +86,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
                 rack: b.rack.map(Cow::Owned),
             })
             .collect(),
-        cluster_id: Some(Cow::Owned(call.core.node.cluster_name())),
+        cluster_id: Some(Cow::Owned(call.core.cluster_name())),
         controller_id: view.controller(),
         topics,
         cluster_authorized_operations: operations::if_requested(

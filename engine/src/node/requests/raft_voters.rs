@@ -19,7 +19,7 @@ pub(super) async fn change_voters<R: Runtime>(
     timeout: ChangeTimeout,
     decide: impl Fn(&Image, Vec<ReplicaKey>) -> Result<Vec<ReplicaKey>, ApiError> + Send + 'static,
 ) -> Result<(), ApiError> {
-    if cluster.is_some_and(|cluster| cluster != core.node.cluster_name()) {
+    if cluster.is_some_and(|cluster| cluster != core.cluster_name()) {
         return Err((
             ErrorCode::InconsistentClusterId,
             "the request's cluster ID does not match this cluster".to_owned(),

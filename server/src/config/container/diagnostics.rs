@@ -1,0 +1,66 @@
+//! Errors and warnings in the terms of a Compose file.
+
+use engine::config::{ConfigError, Layer, broker};
+
+use super::environment::Environment;
+use crate::config::known::is_service_link;
+
+/// Parts of the names of variables that configure the JVM, or that this folder's other files read.
+const NOT_SETTINGS: [&str; 11] = [
+    "_OPTS",
+    "_JMX_",
+    "_LOG4J_",
+    "_HOME",
+    "_VERSION",
+    "_FILENAME",
+    "_CREDENTIALS",
+    "KAFKA_TLS_",
+    "KAFKA_CERTIFICATE_PASSWORD",
+    "KAFKA_CLIENT_USERS",
+    "KAFKA_CLIENT_PASSWORDS",
+];
+
+/// The error's message, followed by the variables of the settings that it mentions.
+pub(in crate::config) fn explain(env: &Environment<'_>, layers: &[Layer], error: &ConfigError) -> String {
+    let assignments: Vec<_> = env.assignments().collect();
+    let is_bitnami = assignments.iter().any(|(variable, ..)| variable.starts_with("KAFKA_CFG_"));
+    let variable = |name: &str| {
+        if let Some((variable, ..)) = assignments.iter().rfind(|(_, setting, _)| setting == name) {
+            return Some((*variable).to_owned());
+        }
+        let prefix = match broker::of_our_own().iter().any(|def| def.name == name) {
+            true => "RINGLOG",
+            false if is_bitnami => "KAFKA_CFG",
+            false => "KAFKA",
+        };
+        let is_set_elsewhere = layers.iter().any(|layer| layer.values.contains_key(name));
+        (!is_set_elsewhere).then(|| format!("{prefix}_{}", name.to_ascii_uppercase().replace('.', "_")))
+    };
+    let words = error.reason.split(|c: char| !c.is_ascii_alphanumeric() && c != '.' && c != '_');
+    let mentioned = words.map(|word| word.trim_end_matches('.')).filter(|word| broker::def(word).is_some());
+    let mut variables: Vec<_> = mentioned.chain([error.name.as_str()]).filter_map(variable).collect();
+    if is_bitnami && error.name.starts_with("sasl.") {
+        variables.extend(["KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS"].map(str::to_owned));
+    }
+    variables.sort_unstable();
+    variables.dedup();
+    if assignments.is_empty() || variables.is_empty() {
+        return error.to_string();
+    }
+    format!("{error} (environment: {})", variables.join(", "))
+}
+
+/// A warning about `KAFKA_*` variables without effect. If none is a setting, they are probably meant for another program.
+pub(in crate::config) fn ignored_variables(env: &Environment<'_>) -> Option<String> {
+    let used: Vec<_> = env.assignments().map(|(variable, ..)| variable).collect();
+    let is_ignored = |name: &&str| {
+        name.starts_with("KAFKA_")
+            && env.get(name).is_some()
+            && !used.contains(name)
+            && !is_service_link(name)
+            && !NOT_SETTINGS.iter().any(|part| name.contains(part))
+    };
+    let ignored: Vec<_> = env.variables.iter().map(|(name, _)| name.as_str()).filter(is_ignored).collect();
+    (!used.is_empty() && !ignored.is_empty())
+        .then(|| format!("ignored unknown variables: {}", ignored.join(", ")))
+}

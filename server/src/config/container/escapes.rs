@@ -1,0 +1,30 @@
+//! Kafka's images copy variables into a properties file, so Compose files use that format's escapes.
+
+/// Decodes the escapes. A value with any other backslash, such as the regex `\w+`, was not written for a properties file, and
+/// is kept whole.
+pub(super) fn decode(value: &str) -> String {
+    try_decode(value).unwrap_or_else(|| value.to_owned())
+}
+
+fn try_decode(mut rest: &str) -> Option<String> {
+    // Two `\u` escapes may form a surrogate pair.
+    let mut units = Vec::new();
+    while let Some((before, escape)) = rest.split_once('\\') {
+        units.extend(before.encode_utf16());
+        rest = escape.get(1..)?;
+        match escape.as_bytes()[0] {
+            b'\n' | b'\r' => rest = rest.trim_start(),
+            b'n' => units.push(b'\n'.into()),
+            b'r' => units.push(b'\r'.into()),
+            b't' => units.push(b'\t'.into()),
+            b'u' => {
+                units.push(u16::from_str_radix(rest.get(..4)?, 16).ok()?);
+                rest = &rest[4..];
+            }
+            literal @ (b'\\' | b'"' | b' ' | b'=' | b':' | b'#' | b'!') => units.push(literal.into()),
+            _ => return None,
+        }
+    }
+    units.extend(rest.encode_utf16());
+    String::from_utf16(&units).ok()
+}
