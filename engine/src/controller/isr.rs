@@ -50,7 +50,8 @@ pub fn isr_records(image: &Image, leader: NodeId, changes: &[IsrChange]) -> Vec<
         let is_leader = old.leader == Some(leader) && old.leader_epoch == change.leader_epoch;
         let is_current = is_leader && !change.is_stale(image) || planted(Bug::AcceptStaleIsrChange);
         let is_member = |&node: &NodeId| {
-            node == leader || image.is_live(node) && change.isr.contains(&(node, image.incarnation(node)))
+            node == leader
+                || image.is_replica_online(node, old) && change.isr.contains(&(node, image.incarnation(node)))
         };
         let isr: Vec<NodeId> = old.replicas.iter().copied().filter(is_member).collect();
         // A leader requests the ISR that it already has in order to have the ELR pruned.

@@ -36,7 +36,7 @@ impl ReplicaRebuild {
         let required = min_insync_replicas.min(old.replication_factor() - 1).min(old.isr.len());
         let follower_may_leave = old.leader == Some(self.source) && isr.len() >= required;
         let may_leave = old.leader == Some(self.corrupt) || follower_may_leave;
-        if !may_leave || !isr.contains(&self.source) || !image.is_live(self.source) {
+        if !may_leave || !isr.contains(&self.source) || !image.is_replica_online(self.source, old) {
             return None;
         }
         let mut state = next_state(old, isr, Some(self.source));

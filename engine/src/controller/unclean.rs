@@ -11,6 +11,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::directory_placer::DirectoryPlacer;
 use super::elect::find_partition;
 use super::longest_log::{has_candidates, is_leaderless};
 use super::membership::{change_record, next_state};
@@ -52,7 +53,7 @@ pub type UncleanCandidates = (PartitionKey, Vec<NodeId>);
 /// collects the candidates' log ends and then calls [`unclean_records`].
 ///
 /// Every ISR member must count as lost. So must every other unavailable replica, because it might otherwise return with
-/// more records than the available ones.
+/// more records than the available ones. A replica in an offline log directory counts as lost.
 #[must_use]
 pub fn automatic_unclean_candidates(
     image: &Image,
@@ -62,10 +63,13 @@ pub fn automatic_unclean_candidates(
 ) -> Vec<UncleanCandidates> {
     let allowed = image.unled_topics().filter(|topic| allow(topic.id) || planted(Bug::ElectUnasked));
     let partitions = allowed.flat_map(|topic| topic.keyed());
-    let may_return = |&node: &NodeId| !(is_lost(node) || image.is_live(node) && is_available(node));
-    let lost = partitions
-        .filter(|(_, old)| old.isr.iter().all(|&node| is_lost(node)) && !old.replicas.iter().any(may_return))
-        .filter(|(_, old)| !has_candidates(old, |node| !is_lost(node)));
+    let lost = partitions.filter(|(_, old)| {
+        let is_lost = |node| is_lost(node) || image.is_directory_offline(node, old);
+        let may_return = |&node: &NodeId| !(is_lost(node) || image.is_live(node) && is_available(node));
+        old.isr.iter().all(|&node| is_lost(node))
+            && !old.replicas.iter().any(may_return)
+            && !has_candidates(old, |node| !is_lost(node))
+    });
     lost.filter_map(|(key, old)| unclean_candidates(image, key, old, &is_available))
         .take(PARTITIONS_PER_REQUEST_MAX)
         .collect()
@@ -92,11 +96,13 @@ fn unclean_candidates(
     old: &PartitionState,
     is_available: impl Fn(NodeId) -> bool,
 ) -> Option<UncleanCandidates> {
-    if old.leader.into_iter().chain(old.eligible()).any(|node| image.is_live(node)) {
+    if old.leader.into_iter().chain(old.eligible()).any(|node| image.is_replica_online(node, old)) {
         return None;
     }
     let removing = old.removing();
-    let may_lead = |node: &NodeId| !removing.contains(node) && image.is_live(*node) && is_available(*node);
+    let may_lead = |node: &NodeId| {
+        !removing.contains(node) && image.is_replica_online(*node, old) && is_available(*node)
+    };
     let candidates: Vec<NodeId> = old.replicas.iter().copied().filter(may_lead).collect();
     (!candidates.is_empty()).then_some((key, candidates))
 }
@@ -119,6 +125,7 @@ pub fn elect_unclean(
     survivors: UncleanElectionInput<'_>,
 ) -> (Decision<()>, Vec<UncleanElectionResult>) {
     let (mut records, mut losses, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut placer = DirectoryPlacer::new(cx.image);
     let replies = requests.iter().map(|(name, index)| {
         let (key, old) = find_partition(cx.image, name, *index)?;
         let has_leader = old.leader.is_some_and(|leader| cx.image.is_live(leader));
@@ -132,12 +139,14 @@ pub fn elect_unclean(
             let message = format!("request exceeds {PARTITIONS_PER_REQUEST_MAX} partitions; split it up");
             return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
         }
-        let eligible = old.eligible().filter(|&node| cx.image.is_live(node));
+        let eligible = old.eligible().filter(|&node| cx.image.is_replica_online(node, old));
         if let Some(leader) = eligible.min_by_key(|&node| Reverse((survivors.log_end)(key, node))) {
             records.push(change_record(key, old, vec![leader], Some(leader)));
             return Ok(());
         }
-        let Some((record, loss)) = elect(cx.image, key, old, survivors) else {
+        let Some((record, loss)) =
+            elect(cx.image, key, old, survivors).or_else(|| restart_empty(cx.image, key, old, &mut placer))
+        else {
             return Err(ControllerError::new(
                 ControllerErrorKind::EligibleLeadersNotAvailable,
                 "no replica is available to lead the partition",
@@ -149,6 +158,29 @@ pub fn elect_unclean(
     });
     let replies = replies.collect();
     (Decision { records, replies }, losses)
+}
+
+/// Restarts a partition with an empty log, if the log directories of all its replicas were removed.
+fn restart_empty(
+    image: &Image,
+    key: PartitionKey,
+    old: &PartitionState,
+    placer: &mut DirectoryPlacer<'_>,
+) -> Option<(MetadataRecord, UncleanElectionResult)> {
+    let is_gone =
+        old.replicas.iter().all(|&node| image.is_live(node) && image.is_directory_removed(node, old));
+    let leader = *old.replicas.first().filter(|_| is_gone)?;
+    let mut state = next_state(old, vec![leader], Some(leader));
+    state.set_directory(leader, placer.place(leader, key.topic, old.core), 0);
+    state.mark_unclean();
+    let loss = UncleanElectionResult {
+        key,
+        leader,
+        epoch: state.leader_epoch,
+        log_end: None,
+        previous_isr: old.isr.clone(),
+    };
+    Some((MetadataRecord::PartitionChanged { key, state }, loss))
 }
 
 /// Makes the candidate with the most up-to-date log the leader and only ISR member. Assignment order breaks ties.

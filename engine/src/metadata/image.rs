@@ -8,10 +8,11 @@ use uuid::Uuid;
 use super::access::{Acl, Credentials, Quotas};
 use super::broker::{Broker, BrokerSession};
 use super::delegation::DelegationTokens;
-use super::record::{ConfigResource, MetadataRecord, PartitionState};
+use super::directories::BrokerDirectory;
+use super::record::{ConfigResource, MetadataRecord};
 use super::topics::{BrokerPartitionCounts, Partition, Topic, Topics};
 use super::voters::VoterSet;
-use crate::base::{CoreId, NodeId, PartitionKey, ProducerId, TopicId};
+use crate::base::{NodeId, PartitionKey, ProducerId, TopicId};
 use crate::io::Address;
 
 /// A place in the metadata log. Ordered by index; a term never goes back.
@@ -56,6 +57,7 @@ struct State {
     brokers: BTreeMap<NodeId, Broker>,
     sessions: BTreeMap<NodeId, BrokerSession>,
     addresses: BTreeMap<NodeId, Address>,
+    directories: BTreeMap<NodeId, Arc<[BrokerDirectory]>>,
     node_configs: BTreeMap<NodeId, BTreeMap<String, String>>,
     cluster_configs: BTreeMap<String, String>,
     group_configs: Arc<GroupConfigs>,
@@ -137,19 +139,6 @@ impl Image {
         self.0.topics.shares().iter().map(|(node, share)| (*node, &**share))
     }
 
-    /// The partitions that each core of each registered broker leads. It looks at all of them.
-    #[must_use]
-    pub fn leads_by_core(&self) -> BTreeMap<NodeId, Vec<usize>> {
-        let none = |(node, _)| (node, vec![0; self.session(node).map_or(1, |session| session.cores.into())]);
-        let mut all: BTreeMap<NodeId, Vec<usize>> = self.brokers().map(none).collect();
-        for partition in self.topics().flat_map(|topic| &topic.partitions) {
-            if let Some((node, cores)) = partition.leader.and_then(|node| Some((node, all.get_mut(&node)?))) {
-                cores[usize::from(self.core_on(node, partition).0)] += 1;
-            }
-        }
-        all
-    }
-
     /// The topic whose name is this one, or is [the same](super::folded) but for `.` and `_`.
     #[must_use]
     pub fn topic_spelled_like(&self, name: &str) -> Option<&Arc<Topic>> {
@@ -201,10 +190,16 @@ impl Image {
         self.0.addresses.get(&node)
     }
 
-    /// Which core of a broker has its replica of a partition.
+    /// A broker's log directories, the metadata directory first. Empty if it has only that one.
     #[must_use]
-    pub fn core_on(&self, node: NodeId, partition: &PartitionState) -> CoreId {
-        CoreId(partition.core.0 % self.session(node).map_or(1, |session| session.cores))
+    pub fn directories(&self, node: NodeId) -> &[BrokerDirectory] {
+        self.0.directories.get(&node).map_or(&[], |directories| directories)
+    }
+
+    /// A broker's partition counts, or `None` if it has no replicas.
+    #[must_use]
+    pub fn share(&self, node: NodeId) -> Option<&BrokerPartitionCounts> {
+        self.0.topics.shares().get(&node).map(|share| &**share)
     }
 
     /// Whether a broker is there for clients and other brokers.
@@ -301,6 +296,13 @@ impl Image {
                 state.brokers.remove(node);
                 state.sessions.remove(node);
                 state.addresses.remove(node);
+                state.directories.remove(node);
+            }
+            MetadataRecord::BrokerDirectories { node, directories } if directories.is_empty() => {
+                state.directories.remove(node);
+            }
+            MetadataRecord::BrokerDirectories { node, directories } => {
+                state.directories.insert(*node, directories.as_slice().into());
             }
             MetadataRecord::TopicCreated { id, name } => state.topics.create(*id, name),
             MetadataRecord::PartitionCreated { key, state: partition }
@@ -389,6 +391,9 @@ impl Image {
         out.extend(sessions.map(|(&node, &session)| MetadataRecord::BrokerSession { node, session }));
         for (&node, address) in &state.addresses {
             out.push(MetadataRecord::BrokerAddress { node, address: address.clone() });
+        }
+        for (&node, directories) in &state.directories {
+            out.push(MetadataRecord::BrokerDirectories { node, directories: directories.to_vec() });
         }
         let config = |resource, (name, value): (&String, &String)| MetadataRecord::ConfigSet {
             resource,

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::record::PartitionState;
+use uuid::Uuid;
+
+use super::directories::METADATA_DIRECTORY;
+use super::partition_state::PartitionState;
 use crate::base::{CoreId, NodeId, PartitionKey, SharedMap, TopicId};
 
 /// A partition, as metadata knows it.
@@ -53,6 +56,19 @@ pub struct BrokerPartitionCounts {
     pub prefers: usize,
     /// Its replicas, by the core that their partitions name, which it may not have.
     pub replicas: BTreeMap<CoreId, usize>,
+    /// Its replicas in each log directory other than the metadata directory.
+    pub directories: BTreeMap<Uuid, usize>,
+}
+
+impl BrokerPartitionCounts {
+    /// The number of replicas in a log directory.
+    #[must_use]
+    pub fn in_directory(&self, directory: Uuid) -> usize {
+        if directory == METADATA_DIRECTORY {
+            return self.replicas.values().sum::<usize>() - self.directories.values().sum::<usize>();
+        }
+        self.directories.get(&directory).copied().unwrap_or(0)
+    }
 }
 
 /// Some of the topics, in the order of their names.
@@ -171,6 +187,11 @@ impl Topics {
                 if share.replicas[&partition.core] == 0 {
                     share.replicas.remove(&partition.core);
                 }
+                let directory = partition.directory_on(node, &[]);
+                if directory != METADATA_DIRECTORY {
+                    add(share.directories.entry(directory).or_default());
+                    share.directories.retain(|_, count| *count > 0);
+                }
             });
         }
     }
@@ -179,7 +200,6 @@ impl Topics {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use uuid::Uuid;
 
     use super::*;
     use crate::base::LeaderEpoch;
@@ -198,6 +218,7 @@ mod tests {
             unclean_epoch: None,
             elr: Vec::new(),
             last_known_elr: Vec::new(),
+            directories: Vec::new(),
         }
     }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use uuid::Uuid;
+
 use super::process::Node;
 use crate::base::{PartitionKey, SharedMap, TopicId};
 use crate::config::{BrokerSettings, ConfigError, TopicSettings, topic};
@@ -161,10 +163,12 @@ impl Catalog {
         self.by_id.unshared(other.map(|other| &other.by_id))
     }
 
-    /// Every partition with a replica on this broker. Journal recovery takes this list as input.
-    pub fn hosted(&self, node: &Node) -> impl Iterator<Item = HostedPartition> {
+    /// Every partition with a replica in one of this broker's log directories. Journal recovery takes this list as input.
+    pub fn hosted(&self, node: &Node, directory: Uuid) -> impl Iterator<Item = HostedPartition> {
         self.topics().flat_map(move |e| {
-            let held = e.topic.keyed().filter(|(_, partition)| node.has_replica(partition));
+            let held = e.topic.keyed().filter(move |(_, partition)| {
+                node.has_replica(partition) && node.directory_of(partition) == directory
+            });
             held.map(move |(key, _)| hosted(node, e, key))
         })
     }
@@ -195,7 +199,7 @@ pub(crate) fn hosted(node: &Node, entry: &TopicEntry, key: PartitionKey) -> Host
     HostedPartition {
         topic_name: entry.topic.name.clone(),
         key,
-        core: node.core_of(partition),
+        core: node.log_dirs.local_core(node.core_of(partition)),
         leader_epoch: partition.leader_epoch,
         settings: TopicSettings::clone(&entry.settings),
     }

@@ -149,10 +149,10 @@ impl ListenerView<'_> {
         replicas.iter().map(|&replica| self.replica(partition, replica)).collect()
     }
 
-    /// The node ids of the partition's replicas on brokers that are not live.
+    /// The node ids of the partition's replicas on fenced brokers or in offline log directories.
     #[must_use]
     pub fn offline_replicas(&self, partition: &Partition, image: &Image) -> Vec<i32> {
-        let offline = partition.replicas.iter().filter(|node| !image.is_live(**node));
+        let offline = partition.replicas.iter().filter(|node| !image.is_replica_online(**node, partition));
         offline.map(|&replica| self.replica(partition, replica)).collect()
     }
 

@@ -31,6 +31,7 @@ fn state(partition_epoch: i32) -> PartitionState {
         unclean_epoch: None,
         elr: Vec::new(),
         last_known_elr: Vec::new(),
+        directories: Vec::new(),
     }
 }
 
@@ -118,6 +119,16 @@ fn every_kind() -> Vec<MetadataRecord> {
             },
         },
         MetadataRecord::BrokerAddress { node: NodeId(2), address: address.clone() },
+        MetadataRecord::BrokerDirectories {
+            node: NodeId(2),
+            directories: vec![BrokerDirectory {
+                id: Uuid::from_u128(80),
+                path: "/disk".into(),
+                cores: 4,
+                health: DirectoryHealth::Degraded,
+                is_metadata_only: true,
+            }],
+        },
         MetadataRecord::BrokerRegistered {
             node: NodeId(3),
             broker: Broker { rack: None, endpoints: vec![] },

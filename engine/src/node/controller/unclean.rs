@@ -13,11 +13,11 @@ use super::log_query::ReplicaLogs;
 use super::state::ClusterController;
 use crate::base::{Instant, NodeId, PartitionKey};
 use crate::controller::{
-    ControllerContext, ControllerError, UncleanElectionInput, UncleanElectionResult,
+    ControllerContext, ControllerError, UncleanCandidates, UncleanElectionInput, UncleanElectionResult,
     automatic_unclean_candidates, elect_unclean, requested_unclean_candidates, unclean_records,
 };
 use crate::io::Runtime;
-use crate::metadata::Position;
+use crate::metadata::{Image, Position};
 use crate::node::catalog::Catalog;
 use crate::node::quorum::change_log::ChangeCause;
 use crate::node::quorum::error::ControlError;
@@ -31,11 +31,30 @@ pub(crate) const LOST_AFTER: Duration = Duration::from_secs(9);
 /// The inputs of a scan: the metadata position, the lost brokers and the brokers that can lead.
 type ScanInputs = (Position, BTreeSet<NodeId>, BTreeSet<NodeId>);
 
+/// Since when each partition with a replica in an offline log directory has needed an unclean election.
+#[derive(Default)]
+struct DirectoryOutages(BTreeMap<PartitionKey, Instant>);
+
+impl DirectoryOutages {
+    /// Gives a directory as long to return as a broker, by removing its partitions from `leaderless` until then.
+    fn retain_overdue(&mut self, image: &Image, leaderless: &mut Vec<UncleanCandidates>, now: Instant) {
+        let is_affected = |key: &PartitionKey| {
+            image.partition(*key).is_some_and(|state| {
+                state.replicas.iter().any(|&node| image.is_directory_offline(node, state))
+            })
+        };
+        let affected = leaderless.iter().map(|(key, _)| *key).filter(is_affected);
+        self.0 = affected.map(|key| (key, self.0.get(&key).copied().unwrap_or(now))).collect();
+        leaderless.retain(|(key, _)| self.0.get(key).is_none_or(|since| now.since(*since) > LOST_AFTER));
+    }
+}
+
 impl<R: Runtime> ClusterController<R> {
     /// On the active controller: elects leaders for offline partitions of topics with `unclean.leader.election.enable`.
     /// Runs until the task is stopped.
     pub(in crate::node) async fn run_unclean_elections(self: Rc<Self>) {
         let mut last_seen: BTreeMap<NodeId, Instant> = BTreeMap::new();
+        let mut outages = DirectoryOutages::default();
         let (mut checked_at, mut last_empty_scan): (_, Option<ScanInputs>) = (self.context.monotonic(), None);
         loop {
             self.context.runtime.sleep(POLL_INTERVAL).await;
@@ -43,7 +62,7 @@ impl<R: Runtime> ClusterController<R> {
             let stalled = now.since(checked_at).saturating_sub(2 * POLL_INTERVAL);
             checked_at = now;
             if !self.quorum.is_leader() || self.context.node.read_only {
-                (last_seen, last_empty_scan) = Default::default();
+                (last_seen, last_empty_scan, outages) = Default::default();
                 continue;
             }
             // Time in which this task was stalled does not count against any broker.
@@ -64,11 +83,14 @@ impl<R: Runtime> ClusterController<R> {
                 continue;
             }
             let allows = |id| catalog.topic_by_id(id).is_some_and(|entry| entry.settings.elects_unclean);
-            let leaderless = automatic_unclean_candidates(catalog.image(), allows, is_lost, |node| {
+            let mut leaderless = automatic_unclean_candidates(catalog.image(), allows, is_lost, |node| {
                 self.liveness.can_take_leadership(node)
             });
             if leaderless.is_empty() {
                 last_empty_scan = Some(state);
+            }
+            outages.retain_overdue(catalog.image(), &mut leaderless, now);
+            if leaderless.is_empty() {
                 continue;
             }
             let (logs, keys) = (self.query_logs(&leaderless).await, leaderless.iter().map(|(key, _)| *key));

@@ -12,7 +12,7 @@ use super::change_log::ChangeCause;
 use super::error::ControlError;
 use super::propose::ProposalError;
 use super::state::MetadataQuorum;
-use crate::controller::{prune_elr, required_upgrade};
+use crate::controller::{assign_directories, prune_elr, required_upgrade};
 use crate::io::Runtime;
 use crate::metadata::MetadataRecord;
 use crate::node::catalog::Catalog;
@@ -41,6 +41,7 @@ pub(super) enum ChangeGuarantee {
 pub(super) fn normalize(catalog: &Catalog, records: &mut [MetadataRecord]) {
     let min_isr = |id| catalog.topic_by_id(id).map_or(1, |entry| entry.settings.min_insync_replicas.into());
     prune_elr(catalog.image(), records, min_isr);
+    assign_directories(catalog.image(), records);
 }
 
 impl<R: Runtime> MetadataQuorum<R> {

@@ -1,0 +1,111 @@
+//! Publishes the health of each log directory in the metadata, so that a failed, slow or full disk affects only its own
+//! replicas. Problems of the metadata directory [affect the whole broker](super::disk_health).
+
+use std::rc::Rc;
+
+use super::disk_health::{DISK_CHECK_INTERVAL, SlowDiskDetector};
+use super::state::BrokerLiveness;
+use crate::controller::{DirectoryReport, directory_records};
+use crate::io::Runtime;
+use crate::metadata::{BrokerDirectory, DirectoryHealth, Image, MetadataRecord};
+use crate::node::quorum::change_log::ChangeCause;
+
+impl<R: Runtime> BrokerLiveness<R> {
+    /// The next directory changes that must be committed before this incarnation's session.
+    pub(super) fn startup_directory_records(&self, image: &Image) -> Vec<MetadataRecord> {
+        self.next_directory_records(image, &self.context.node.log_dirs.registration(), false)
+    }
+
+    /// Runs on core 0 once the broker has registered, for as long as it has replicas in several directories.
+    pub(in crate::node) async fn watch_log_dirs(self: Rc<Self>) {
+        let node = &self.context.node;
+        for intent in &node.abandoned_moves {
+            if let Err(error) = intent.remove(&self.disk).await {
+                tracing::warn!(%error, "failed to remove the marker of an abandoned move; retrying at the next start");
+            }
+        }
+        let mut directories = node.log_dirs.registration();
+        let mut detectors = vec![self.slow_disk_detector(); directories.len()];
+        while node.uses_several_directories(self.context.catalog().image()) {
+            self.context.runtime.sleep(DISK_CHECK_INTERVAL).await;
+            for (index, directory) in directories.iter_mut().enumerate().filter(|(_, dir)| dir.cores > 0) {
+                let health = self.check_directory(index, &mut detectors[index]).await;
+                if std::mem::replace(&mut directory.health, health) != health && index > 0 {
+                    log_health(directory);
+                }
+            }
+            self.publish_directories(&directories).await;
+        }
+    }
+
+    async fn check_directory(&self, index: usize, detector: &mut SlowDiskDetector) -> DirectoryHealth {
+        let probe = self.probe_directory(index).await;
+        let is_slow = detector.observe(self.context.monotonic(), probe.latency);
+        if probe.is_offline && index > 0 {
+            DirectoryHealth::Offline
+        } else if is_slow || probe.is_full {
+            DirectoryHealth::Degraded
+        } else {
+            DirectoryHealth::Healthy
+        }
+    }
+
+    async fn publish_directories(&self, directories: &[BrokerDirectory]) {
+        let node = &self.context.node;
+        let next = |image: &Image| {
+            let is_current =
+                node.incarnation.is_nil() || image.incarnation(node.id) == Some(node.incarnation);
+            if !is_current || self.is_shutting_down.get() || self.context.is_stopping() {
+                return Vec::new();
+            }
+            self.next_directory_records(image, directories, true)
+        };
+        loop {
+            let image = self.context.catalog().image().clone();
+            if next(&image).is_empty() {
+                return;
+            }
+            let cause = ChangeCause::LogDirectory(node.id);
+            if let Err(error) = self.quorum.commit_change(cause, |catalog| (next(catalog.image()), ())).await
+                && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
+            {
+                tracing::warn!(suppressed, %error, "failed to report the state of the log directories; retrying");
+            }
+            if self.context.catalog().image().position() == image.position() {
+                return;
+            }
+        }
+    }
+
+    fn next_directory_records(
+        &self,
+        image: &Image,
+        directories: &[BrokerDirectory],
+        is_registered: bool,
+    ) -> Vec<MetadataRecord> {
+        let node = &self.context.node;
+        let report = DirectoryReport {
+            node: node.id,
+            directories,
+            abandoned_moves: if is_registered { &[] } else { &node.abandoned_moves },
+            is_registered,
+            is_available: &|other| self.is_broker_available(other),
+            is_degraded: &|other| self.is_degraded(other),
+        };
+        directory_records(image, report)
+    }
+}
+
+fn log_health(BrokerDirectory { path, health, .. }: &BrokerDirectory) {
+    match health {
+        DirectoryHealth::Healthy => tracing::info!(path, "log directory is healthy again"),
+        DirectoryHealth::Degraded => tracing::warn!(
+            path,
+            "log directory is slow or full; leadership of its partitions moves to other in-sync replicas where possible"
+        ),
+        DirectoryHealth::Offline => tracing::error!(
+            path,
+            "log directory is offline; its partitions change leader, or go offline if they have no other in-sync replica"
+        ),
+    }
+}

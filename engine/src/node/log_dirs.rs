@@ -1,0 +1,109 @@
+//! This broker's log directories and the cores that serve them.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::directory_status::DirectoryStatus;
+use crate::base::CoreId;
+use crate::metadata::{BrokerDirectory, DirectoryHealth, locate};
+use crate::shard::SpaceTurns;
+
+/// One log directory.
+#[derive(Clone, Debug)]
+pub struct LogDir {
+    /// The directory ID, or [`METADATA_DIRECTORY`](crate::metadata::METADATA_DIRECTORY).
+    pub id: Uuid,
+    /// The absolute path.
+    pub path: String,
+    /// The number of cores that serve it. It is 0 if the directory failed to open, and `id` is then ignored.
+    pub cores: u16,
+    /// Whether it is reserved for the metadata, and so gets no new replicas.
+    pub is_metadata_only: bool,
+    /// Whether it is still present and writable.
+    pub status: Arc<DirectoryStatus>,
+    /// The order in which its cores backfill when it is nearly full.
+    pub space_turns: SpaceTurns,
+}
+
+impl LogDir {
+    /// A directory with a fresh status.
+    #[must_use]
+    pub fn new(id: Uuid, path: String, cores: u16) -> LogDir {
+        LogDir {
+            id,
+            path,
+            cores,
+            is_metadata_only: false,
+            status: Arc::default(),
+            space_turns: SpaceTurns::default(),
+        }
+    }
+}
+
+/// All log directories, the metadata directory first. The broker's cores are numbered through them in order.
+#[derive(Clone, Debug)]
+pub struct LogDirs(pub(super) Vec<LogDir>);
+
+impl Deref for LogDirs {
+    type Target = [LogDir];
+
+    fn deref(&self) -> &[LogDir] {
+        &self.0
+    }
+}
+
+impl LogDirs {
+    /// The cores of the directory at `index`.
+    pub fn cores(&self, index: usize) -> impl Iterator<Item = CoreId> + use<> {
+        let first = self.first_core(index);
+        (first..first + self[index].cores).map(CoreId)
+    }
+
+    /// The index of a core's directory.
+    ///
+    /// # Panics
+    /// Panics if the core does not exist.
+    #[must_use]
+    pub fn index_of(&self, core: CoreId) -> usize {
+        (0..self.len())
+            .find(|&index| core.0 < self.first_core(index + 1))
+            .expect("every core has a directory")
+    }
+
+    /// A core's directory.
+    #[must_use]
+    pub fn of_core(&self, core: CoreId) -> &LogDir {
+        &self[self.index_of(core)]
+    }
+
+    /// A core's number within its directory. Its shard and files use this number, so they do not depend on the other
+    /// directories.
+    #[must_use]
+    pub fn local_core(&self, core: CoreId) -> CoreId {
+        CoreId(core.0 - self.first_core(self.index_of(core)))
+    }
+
+    /// The core of `directory` for the partition core number `core`, or `None` if that directory is not open.
+    #[must_use]
+    pub fn core_in(&self, directory: Uuid, core: CoreId) -> Option<CoreId> {
+        locate(self.iter().map(|dir| (dir.id, dir.cores)), directory, core).map(|(_, core)| core)
+    }
+
+    /// The directories to register at startup. A broker with only one registers none.
+    pub(super) fn registration(&self) -> Vec<BrokerDirectory> {
+        let register = |dir: &LogDir| BrokerDirectory {
+            id: dir.id,
+            path: dir.path.clone(),
+            cores: dir.cores,
+            is_metadata_only: dir.is_metadata_only,
+            health: if dir.cores == 0 { DirectoryHealth::Offline } else { DirectoryHealth::Healthy },
+        };
+        self.iter().filter(|_| self.len() > 1).map(register).collect()
+    }
+
+    fn first_core(&self, index: usize) -> u16 {
+        self[..index].iter().map(|dir| dir.cores).sum()
+    }
+}
