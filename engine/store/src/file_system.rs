@@ -1,0 +1,110 @@
+//! Detects file systems and mount options that are unsuitable for a data directory.
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
+
+/// The mount that holds a directory.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Mount {
+    /// The file system type, such as `ext4`.
+    pub file_system: String,
+    /// The options of the mount and of its superblock.
+    options: Vec<String>,
+}
+
+impl Mount {
+    /// Finds the mount of an existing directory. Returns `None` if the mount table is unavailable.
+    #[must_use]
+    pub fn of(dir: &Path) -> Option<Mount> {
+        Mount::find(
+            &String::from_utf8_lossy(&fs::read("/proc/self/mountinfo").ok()?),
+            &dir.canonicalize().ok()?,
+        )
+    }
+
+    /// Matches by path, because the device numbers of files on Btrfs and overlayfs differ from their mount's.
+    fn find(table: &str, dir: &Path) -> Option<Mount> {
+        let candidates = table.lines().filter_map(|line| {
+            let (mount, superblock) = line.split_once(" - ")?;
+            let (mut mount, mut superblock) = (mount.split(' '), superblock.split(' '));
+            let point = mount.nth(4)?.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\134", r"\");
+            let file_system = superblock.next()?.to_owned();
+            let options =
+                mount.next()?.split(',').chain(superblock.nth(1)?.split(',')).map(str::to_owned).collect();
+            dir.starts_with(&point).then_some((point.len(), Mount { file_system, options }))
+        });
+        candidates.max_by_key(|(depth, _)| *depth).map(|(_, mount)| mount)
+    }
+
+    /// Why the file system type is unsuitable, with the fix.
+    #[must_use]
+    pub fn type_problem(&self) -> Option<&'static str> {
+        Some(match self.file_system.split('.').next()? {
+            "tmpfs" | "ramfs" | "devtmpfs" => {
+                "all data is lost on reboot or power failure; use ext4 or XFS on a disk"
+            }
+            "overlay" | "aufs" => "a container's own files are deleted with it; mount a volume",
+            "nfs" | "nfs4" | "cifs" | "smb3" | "ceph" | "lustre" | "9p" | "virtiofs" | "vboxsf" | "fuse"
+            | "fuseblk" => {
+                "network, shared and FUSE file systems may not honour flushes and locks; use ext4 or XFS on a block device"
+            }
+            "ext2" | "vfat" | "exfat" => {
+                "a crash can corrupt a file system without a journal; use ext4 or XFS"
+            }
+            "btrfs" | "zfs" => {
+                "copy-on-write defeats preallocation, so a full disk can fail any write; prefer ext4 or XFS"
+            }
+            _ => return None,
+        })
+    }
+
+    /// The unsuitable mount options, each with its effect and the fix.
+    pub fn option_problems(&self) -> impl Iterator<Item = (&str, &'static str)> {
+        self.options.iter().filter_map(|option| {
+            let problem = match option.as_str() {
+                "volatile" | "fsync=volatile" | "nobarrier" | "barrier=0" | "fsync_mode=nobarrier" => {
+                    "flushes are skipped, so a power failure can lose acknowledged records; mount without this option"
+                }
+                "data=journal" => "all data is written twice and direct I/O is disabled; mount with data=ordered",
+                "sync" => "every write waits for its own flush; mount without this option",
+                _ => return None,
+            };
+            Some((option.as_str(), problem))
+        })
+    }
+}
+
+/// Whether the file system refuses `fallocate`, which the broker needs. Other failures, such as a full disk, do not count.
+#[must_use]
+pub fn lacks_fallocate(dir: &Path) -> bool {
+    let path = dir.join(format!("tmp-probe-fallocate-{}", std::process::id()));
+    let Ok(file) = File::create_new(&path) else { return false };
+    let _ = fs::remove_file(&path);
+    fallocate(&file, FallocateFlags::empty(), 0, 4096) == Err(Errno::OPNOTSUPP)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TABLE: &str = r"1 0 0:1 / / rw - overlay overlay rw,lowerdir=/a,volatile
+2 1 0:2 / /data rw - tmpfs none rw
+3 2 8:1 / /data rw,noatime shared:1 - xfs /dev/sda rw
+4 1 8:2 / /old\040disk rw - ext4 /dev/sdb rw,nobarrier";
+
+    #[test]
+    fn the_innermost_and_latest_mount_is_checked() {
+        for (dir, is_suitable, option) in [
+            ("/data/a", true, None),
+            ("/database", false, Some("volatile")),
+            ("/old disk", true, Some("nobarrier")),
+        ] {
+            let mount = Mount::find(TABLE, Path::new(dir)).unwrap();
+            assert_eq!(mount.type_problem().is_none(), is_suitable, "{dir}");
+            assert_eq!(mount.option_problems().next().map(|(name, _)| name), option, "{dir}");
+        }
+    }
+}
