@@ -2,16 +2,24 @@
 
 use std::io;
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use engine::metadata::METADATA_DIRECTORY;
 use engine::node::LogDir;
 use store::{DirCheck, DirWatch};
 
 use super::error::StartError;
+use crate::runtime::Core;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long the metadata directory may reject writes before it counts as lost. A brief error must not stop the other disks.
+const OFFLINE_MAX: Duration = Duration::from_secs(30);
+
+/// How long the other directories get to close after that loss. The shutdown itself may block on the failed disk.
+const EXIT_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The thread that checks one directory. Dropping this stops it without waiting, because it may be blocked on a hung disk.
 #[derive(Debug)]
@@ -45,6 +53,40 @@ impl DataDirMonitor {
         })?;
         Ok(DataDirMonitor { _stop })
     }
+}
+
+/// Runs on core 0 of a broker with several directories, and marks the metadata directory as lost if it keeps failing.
+/// A full disk does not count, because retention can free it.
+pub(super) async fn watch_metadata_writes(core: Rc<Core>) {
+    let mut offline_for = Duration::ZERO;
+    while offline_for < OFFLINE_MAX {
+        store::runtime::sleep(CHECK_INTERVAL).await;
+        let is_failing = core.shard.health().is_offline() && core.shard.stats().disk_level == 0;
+        offline_for = if is_failing { offline_for + CHECK_INTERVAL } else { Duration::ZERO };
+    }
+    let dir = &core.node.log_dirs[0];
+    dir.status.mark_lost(format!(
+        "the metadata directory {} cannot be written: repair its disk and restart the broker",
+        dir.path
+    ));
+}
+
+/// Waits for a signal, or until a broker with several directories loses its metadata directory. Returns the time of that.
+pub(super) fn wait_for_stop(dirs: &[LogDir], signals: &mpsc::Receiver<Instant>) -> Instant {
+    if dirs.len() == 1 {
+        return signals.recv().expect("the signal thread runs until the process exits");
+    }
+    while dirs[0].status.lost_reason().is_none() {
+        if let Ok(received) = signals.recv_timeout(CHECK_INTERVAL) {
+            return received;
+        }
+    }
+    tracing::error!("stopping the broker because its metadata directory {} has failed", dirs[0].path);
+    std::thread::spawn(|| {
+        std::thread::sleep(EXIT_DEADLINE);
+        std::process::exit(1);
+    });
+    Instant::now()
 }
 
 fn update_status(dir: &LogDir, check: DirCheck) {

@@ -445,7 +445,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
         None => format!("BROKERS={}", running.brokers()),
     };
     let _ = writeln!(stdout, "ready {address}{admin}").and_then(|()| stdout.flush());
-    let told = wishes.recv().expect("signals come as long as the process lives");
+    let told = directory::wait_for_stop(&running.log_dirs, &wishes);
     tracing::info!("stopping");
     std::thread::spawn(move || {
         wishes.iter().find(|again| again.duration_since(told) >= SAME_WISH);

@@ -257,6 +257,9 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
     let started = start_cores(cores, &shared.setup, cluster, deleted, &shared.first_users, stopped).await;
     let engine_tasks = started.map_err(|error| startup_error(&shared, error))?.remove(0);
     let mut server_tasks = vec![spawn(net.clone().run_sweep())];
+    if core.id == CoreId(0) && shared.log_dirs.len() > 1 {
+        server_tasks.push(spawn(super::directory::watch_metadata_writes(core.clone())));
+    }
     let (has_admin, counted) = (shared.config.admin.is_some(), net.clone());
     server_tasks.extend(start_core_tasks(&core, &shared.board, has_admin, move || counted.connections()));
     let mut doors = Vec::new();

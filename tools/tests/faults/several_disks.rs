@@ -7,7 +7,7 @@ use std::process::Command;
 use wire::ErrorCode;
 
 use crate::harness::{Want, batch, directory, until, values};
-use crate::process::Process;
+use crate::process::{PATIENCE, Process};
 
 const PARTITIONS: i32 = 4;
 
@@ -90,9 +90,13 @@ fn only_the_partitions_of_a_lost_directory_are_offline_until_it_returns() {
     assert_eq!(produce(&broker, "t"), online, "an empty replacement must not serve the lost replicas");
     broker.stop();
 
-    let broker = start(&[&a, &b, &away]);
+    let mut broker = start(&[&a, &b, &away]);
     let expected: Vec<usize> =
         (0..PARTITIONS).map(|index| if online.contains(&index) { 4 } else { 1 }).collect();
     until("all acknowledged records", || record_counts(&broker, "t") == expected);
     assert_eq!(produce(&broker, "t"), [0, 1, 2, 3]);
+
+    fs::rename(&a, root.path().join("gone")).expect("renamed");
+    let status = broker.ended_within(PATIENCE).expect("losing the metadata directory stops the broker");
+    assert_eq!(status.code(), Some(1));
 }
