@@ -77,6 +77,6 @@ fn a_benchmark_warns_once_and_reports_the_backend() {
     is_clean(&report);
     assert_eq!(String::from_utf8_lossy(&output.stderr).matches(SECCOMP_FIX).count(), 1, "{output:?}");
     assert_eq!([&report["broker"]["io_backend"], &report["broker"]["buffers"]], ["epoll", "unregistered"]);
-    let page = std::fs::read_to_string(dir.path().join("run/report.html")).unwrap();
+    let page = std::fs::read_to_string(dir.path().join("run/index.html")).unwrap();
     assert!(page.contains("epoll") && !page.contains("(memlock limit)"));
 }
