@@ -22,6 +22,11 @@ impl World {
         self.volume.faults.borrow().eio_ppm == ALWAYS_PPM
     }
 
+    /// Whether any of these blocks of a file is bad.
+    pub(crate) fn is_unreadable(&self, name: &FileName, blocks: std::ops::Range<u64>) -> bool {
+        self.volume.faults.borrow().breaks_read_of(name, blocks)
+    }
+
     /// Waits until the bandwidth cap lets these bytes through.
     pub(crate) async fn throttle(&self, bytes: u64) {
         let Some(cap) = self.volume.faults.borrow().write_cap.filter(|_| bytes > 0) else { return };

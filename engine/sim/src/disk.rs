@@ -497,7 +497,7 @@ impl Disk for SimDisk {
         if len > max {
             return Err(SimDisk::error(DiskOp::Read, name, DiskFault::TooLarge, 0));
         }
-        let is_bad = self.world().volume.faults.borrow().breaks_read_of(name, 0..u64::MAX);
+        let is_bad = self.world().is_unreadable(name, 0..u64::MAX);
         if is_bad || !inode.borrow().is_readable(0..len) {
             return Err(SimDisk::error(DiskOp::Read, name, DiskFault::Io, EIO));
         }
@@ -591,8 +591,7 @@ impl SimDisk {
             s.counters.note_file_read(&file.name);
         });
         let fate = self.begin(DiskOp::Read);
-        if fate == IoOutcome::Works && self.world().volume.faults.borrow().breaks_read_of(&file.name, blocks)
-        {
+        if fate == IoOutcome::Works && self.world().is_unreadable(&file.name, blocks) {
             self.storage(|s| s.counters.faults += 1);
             return IoOutcome::Eio;
         }
