@@ -104,6 +104,8 @@ mod tests {
         assert_eq!(values(&mixed, "group_topic_lag_seconds"), ["1.5"]);
         assert_eq!(values(&mixed, "group_lag_unknown_partitions"), ["1"]);
         assert!(values(&page("g", &[(None, None)], 0), "group_topic_lag").is_empty());
+        let ageless = page("g", &[(Some(0), None), (Some(4), None)], 0);
+        assert!(values(&ageless, "group_topic_lag_seconds").is_empty());
     }
 
     #[test]

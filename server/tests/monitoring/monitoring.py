@@ -57,7 +57,7 @@ class Scenario:
             cli("topic", "create", topic, f"-p{PARTITIONS}", f"-r{replicas}")
         expect(lambda: len(self.prometheus.query("ringlog_topic_partitions")), len(REPLICAS) * len(NODES))
         began = time.time()
-        self.await_scrapes()
+        window = max(20, 8 * (self.await_scrapes() - began))
         for topic in REPLICAS:
             for partition in range(PARTITIONS):
                 cli("produce", "-t", topic, f"-p{partition}", stdin=("x" * RECORD_BYTES + "\n") * RECORDS_EACH)
@@ -65,8 +65,8 @@ class Scenario:
         expect(lambda: self.prometheus.query("sum(ringlog_topic_records_in_total)"), [({}, 4 * RECORDS)])
         for metric in "ringlog_produce_records_total", "ringlog_topic_produce_records_total":
             expect(lambda metric=metric: self.prometheus.query(f"sum({metric})"), [({}, 2 * RECORDS)])
-        # `rate` extrapolates by up to a scrape interval, which a long window makes a small error.
-        time.sleep(max(0, began + 20 - time.time()))
+        # `rate` extrapolates from the outer samples, which a long window makes a small error.
+        time.sleep(max(0, began + window - time.time()))
         self.check_rates(began, self.await_scrapes())
 
     def check_rates(self, began, ended):

@@ -48,7 +48,12 @@ impl TopicLag {
     /// The greatest known age of an unread record at `now_ms`.
     #[must_use]
     pub fn age_ms(&self, now_ms: i64) -> Option<i64> {
-        self.commits.iter().filter_map(|commit| commit.age_ms(now_ms)).max()
+        // Partitions without lag must not hide that the age of the others is unknown.
+        let mut lagging = self.commits.iter().filter(|commit| commit.lag != Some(0)).peekable();
+        if lagging.peek().is_none() {
+            return Some(0);
+        }
+        lagging.filter_map(|commit| commit.age_ms(now_ms)).max()
     }
 }
 

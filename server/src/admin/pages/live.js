@@ -86,10 +86,13 @@ function axisTop(max) {
 }
 
 function linePath(valueAt, x, y) {
+  const areJoined = (a, b) => a && b && valueAt(a) !== null && valueAt(b) !== null && b.time - a.time < GAP_MS;
   return points.map((point, i) => {
     if (valueAt(point) === null) return "";
-    const continues = i > 0 && valueAt(points[i - 1]) !== null && point.time - points[i - 1].time < GAP_MS;
-    return `${continues ? "L" : "M"}${x(point.time).toFixed(1)} ${y(valueAt(point)).toFixed(1)}h0`;
+    const at = `${x(point.time).toFixed(1)} ${y(valueAt(point)).toFixed(1)}`;
+    if (areJoined(points[i - 1], point)) return `L${at}`;
+    // A sample without neighbors is drawn as a dot.
+    return areJoined(point, points[i + 1]) ? `M${at}` : `M${at}m-1 -1h2v2h-2z`;
   }).join("");
 }
 
