@@ -44,3 +44,12 @@ pub(super) fn check_single_copy(brokers: &Brokers, disks: &[World], partition: &
         count => Err(partition.told(&format!("{count} log directories of one broker have its files"))),
     }
 }
+
+/// Checks that no replica of the partition is assigned to a failed or replaced disk.
+pub(super) fn check_directories_online(brokers: &Brokers, partition: &Partition) -> CheckResult {
+    let Some((image, (_, state))) = brokers.newest().zip(brokers.partition(partition)) else { return Ok(()) };
+    match state.replicas.iter().find(|node| image.is_directory_offline(**node, &state)) {
+        Some(node) => Err(partition.told(&format!("its log directory on broker {} is offline", node.0))),
+        None => Ok(()),
+    }
+}

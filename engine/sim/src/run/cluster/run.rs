@@ -11,7 +11,7 @@ use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
 use super::invariants::{check_rest, check_shown, note_losses};
 use super::ledger::Partition;
-use super::log_dirs::{check_single_copy, move_replicas};
+use super::log_dirs::{check_directories_online, check_single_copy, move_replicas};
 use super::machines::Machines;
 use super::plan::{Act, DiskReplacement, LastReplicaLoss, Plan, Shutdown, Tampering};
 use super::reassigner::{diverge, maintain_leader, reassign, rotate_leader};
@@ -127,6 +127,9 @@ impl Run<'_> {
         self.until("the cluster did not recover", |run| {
             run.check_requests_completed()?;
             run.check_created(run.workload.partitions())?;
+            run.workload
+                .partitions()
+                .try_for_each(|partition| check_directories_online(&run.brokers, partition))?;
             run.check_voters()
         })?;
         if let Some(absent) = plan.absent {
