@@ -78,13 +78,14 @@ pub fn directory_records(image: &Image, report: DirectoryReport<'_>) -> Vec<Meta
     hosted.filter_map(change).take(PARTITIONS_AT_ONCE).collect()
 }
 
+/// Assigns replicas back to the directories that have their files.
 fn revert_moves(image: &Image, node: NodeId, abandoned: &[MoveIntent]) -> Vec<MetadataRecord> {
-    if abandoned.is_empty() {
+    if abandoned.is_empty() && image.share(node).is_none_or(|share| share.uncommitted_directories == 0) {
         return Vec::new();
     }
     let reverted = image.topics().flat_map(|topic| topic.keyed()).filter_map(|(key, old)| {
         let source = old.directory_on(node, abandoned);
-        (source != old.directory_on(node, &[]))
+        (source != old.directory_on(node, &[]) || old.has_uncommitted_directory(node))
             .then(|| MetadataRecord::PartitionChanged { key, state: relocated(old, node, source, 0) })
     });
     reverted.take(PARTITIONS_AT_ONCE).collect()

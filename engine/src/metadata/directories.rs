@@ -12,6 +12,9 @@ use crate::base::{CoreId, NodeId};
 /// Stands for the directory that holds a broker's metadata. Its real ID is in the broker's session.
 pub const METADATA_DIRECTORY: Uuid = Uuid::nil();
 
+/// The move ID of a replica that its broker keeps in another directory than the committed one.
+pub const UNCOMMITTED_DIRECTORY: u64 = u64::MAX;
+
 /// The health of a log directory, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DirectoryHealth {

@@ -372,6 +372,11 @@ impl Image {
         Ok(())
     }
 
+    /// Replaces the state of an existing partition without a record. The result must never be stored or replicated.
+    pub(crate) fn override_partition(&mut self, key: PartitionKey, state: &Partition) {
+        Arc::make_mut(&mut self.0).topics.set(key, state);
+    }
+
     /// Says that everything up to an entry is applied.
     pub fn advance(&mut self, position: Position) {
         Arc::make_mut(&mut self.0).position = position;

@@ -26,7 +26,7 @@
 //!
 //! Invariants:
 //! - An image changes only through [`Image::apply`], so the same records in the same order produce the same
-//!   image.
+//!   image. The only exception is a core's private copy, which can override a local replica's directory.
 //! - A record that is invalid for the image is rejected and changes nothing.
 //! - The [quorum](crate::quorum) replicates and commits whole entries, identified by term and index. A standalone
 //!   broker is a quorum of one.
@@ -66,12 +66,15 @@ pub use broker::{Broker, BrokerSession, Endpoint};
 pub use bytes::Malformed;
 pub use delegation::{DelegationToken, DelegationTokens};
 pub(crate) use directories::locate;
-pub use directories::{BrokerDirectory, DirectoryHealth, METADATA_DIRECTORY, ReplicaDirectory};
+pub use directories::{
+    BrokerDirectory, DirectoryHealth, METADATA_DIRECTORY, ReplicaDirectory, UNCOMMITTED_DIRECTORY,
+};
 pub use entry::{EncodedEntry, Entry, encode_records};
 pub use image::{ApplyError, GroupConfigs, Image, Position, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
 pub use log::{AppendError, LOG_BYTES_MAX, MetadataLog, OpenError, RecoveredMetadataLog, SNAPSHOT_BYTES_MAX};
 pub(crate) use log::{ballot_name, deleted_topics};
 pub use move_intent::MoveIntent;
+pub(crate) use move_intent::{LAST_MOVE_FILE, read_last_move, write_last_move};
 pub use offline::{StoredMetadata, has_journals, replace_metadata};
 pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};

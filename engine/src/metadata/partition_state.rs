@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::directories::{METADATA_DIRECTORY, ReplicaDirectory};
+use super::directories::{METADATA_DIRECTORY, ReplicaDirectory, UNCOMMITTED_DIRECTORY};
 use super::move_intent::MoveIntent;
 use crate::base::{CoreId, LeaderEpoch, NodeId};
 
@@ -77,6 +77,12 @@ impl PartitionState {
             .iter()
             .find(|intent| intent.id == entry.move_id)
             .map_or(entry.directory, |intent| intent.source)
+    }
+
+    /// Whether the replica on `node` is marked with [`UNCOMMITTED_DIRECTORY`].
+    #[must_use]
+    pub fn has_uncommitted_directory(&self, node: NodeId) -> bool {
+        self.directory_entry(node).is_some_and(|entry| entry.move_id == UNCOMMITTED_DIRECTORY)
     }
 
     /// Records the log directory of the replica on `node`.

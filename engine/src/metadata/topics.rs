@@ -58,6 +58,8 @@ pub struct BrokerPartitionCounts {
     pub replicas: BTreeMap<CoreId, usize>,
     /// Its replicas in each log directory other than the metadata directory.
     pub directories: BTreeMap<Uuid, usize>,
+    /// Its replicas whose directory has yet to be committed.
+    pub uncommitted_directories: usize,
 }
 
 impl BrokerPartitionCounts {
@@ -186,6 +188,9 @@ impl Topics {
                 add(share.replicas.entry(partition.core).or_default());
                 if share.replicas[&partition.core] == 0 {
                     share.replicas.remove(&partition.core);
+                }
+                if partition.has_uncommitted_directory(node) {
+                    add(&mut share.uncommitted_directories);
                 }
                 let directory = partition.directory_on(node, &[]);
                 if directory != METADATA_DIRECTORY {

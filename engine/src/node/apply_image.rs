@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use super::catalog::TopicEntry;
 use super::core::Core;
+use super::keep_replicas::keep_hosted_replicas;
 use super::quorum::publisher::MetadataListener;
 use crate::base::{Bug, CoreId, PartitionKey, planted};
 use crate::config::TopicSettings;
@@ -19,6 +20,7 @@ impl<R: Runtime> Core<R> {
             return;
         }
         let sessions_changed = !old.image().sessions().eq(image.sessions());
+        let image = keep_hosted_replicas(&self.node, old.image(), &image);
         let new = Rc::new(old.with_image(image, &self.node));
         if new.broker() != old.broker() {
             (self.apply_settings)(new.broker());

@@ -41,7 +41,7 @@
 //! | `quarantine` | returning a quarantined replica and its coordinator to service |
 //! | `audit_topic`, `sessions` | writing audit events; fetch session ids (KIP-227) |
 //! | `process`, `clients`, `last_write` | broker-wide state; authentication and quotas; idle detection |
-//! | `log_dirs` | the log directories and their cores |
+//! | `log_dirs`, `keep_replicas` | the log directories and their cores; keeping replicas where their files are |
 //! | `catalog`, `view` | topics with effective settings; the nodes advertised on a listener |
 //! | `mailbox`, `connection` | cross-core messages; response ordering and memory of client connections |
 //! | `sync`, `limits` | locks and queues; fixed limits |
@@ -81,6 +81,7 @@ mod errors;
 mod fetch;
 mod follower;
 mod groups;
+mod keep_replicas;
 mod last_write;
 pub mod limits;
 mod liveness;

@@ -1,7 +1,7 @@
 //! Broker-wide state shared by all cores.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use uuid::Uuid;
 
@@ -14,7 +14,7 @@ use crate::node::directory_status::DirectoryStatus;
 use crate::node::log_dirs::LogDirs;
 
 /// The broker's identity and startup settings, shared by all cores. Only `slots`, `clients`, `is_unreachable`,
-/// `is_diverged` and `directory_status` change at run time.
+/// `is_diverged`, `latest_move` and `directory_status` change at run time.
 #[derive(Debug)]
 pub struct Node {
     /// The cluster's id.
@@ -55,6 +55,8 @@ pub struct Node {
     pub log_dirs: LogDirs,
     /// The moves between log directories that earlier runs did not complete.
     pub abandoned_moves: Vec<MoveIntent>,
+    /// The ID of the latest move between log directories that this process has proposed, or 0.
+    pub latest_move: AtomicU64,
 }
 
 impl Node {

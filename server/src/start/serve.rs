@@ -70,6 +70,7 @@ pub(super) struct BootHandoff {
 
 /// Runs core 0, which boots the broker and passes the results to the other cores before it serves clients.
 pub(super) async fn first(mut parts: CoreParts, others: mpsc::Sender<BootHandoff>) -> Result<(), String> {
+    let _span = name_directory_in_logs(&parts);
     let report = parts.report.clone();
     let result = async {
         let shared = parts.shared.clone();
@@ -104,6 +105,7 @@ pub(super) async fn further(
     seed: CoreSeed,
     registration: Option<BrokerRegistration>,
 ) -> Result<(), String> {
+    let _span = name_directory_in_logs(&parts);
     let report = parts.report.clone();
     let result = async {
         let disk = open_disk(&parts.shared, parts.shared.log_dirs.of_core(parts.id)).await?;
@@ -115,6 +117,12 @@ pub(super) async fn further(
         .await
     };
     report_and_serve(result.await, &report).await
+}
+
+/// Adds the directory to everything that this thread logs, because file names and shard numbers are relative to it.
+fn name_directory_in_logs(parts: &CoreParts) -> Option<tracing::span::EnteredSpan> {
+    let dirs = &parts.shared.log_dirs;
+    (dirs.len() > 1).then(|| tracing::error_span!("log_dir", path = dirs.of_core(parts.id).path).entered())
 }
 
 async fn report_and_serve(
@@ -139,6 +147,9 @@ fn startup_error(shared: &BrokerContext, error: StartupError) -> StartError {
         StartupError::Cluster(error) => StartError::precondition(error.to_string()),
         StartupError::Boot(BootError::Recovery(refused)) => {
             recovery_error(shared, &shared.log_dirs[0], refused)
+        }
+        StartupError::Boot(error @ BootError::OutdatedMetadata(_)) => {
+            StartError::precondition(error.to_string())
         }
         StartupError::Boot(BootError::LogDir { path, error }) => extra_dir_error(&path, &error),
         error => StartError::failed(error.to_string()),

@@ -215,6 +215,40 @@ fn a_full_or_failed_destination_leaves_the_replica_in_place() {
 }
 
 #[test]
+fn a_broker_refuses_metadata_from_before_a_move_and_keeps_the_replica() {
+    let mut fixture = Fixture::new(8, 1, &[0], &[]);
+    let before = fixture.disk(0).snapshot_disk();
+    fixture.start_move();
+    fixture.cluster.universe.pass(SETTLED);
+    fixture.assert_settled_on(1);
+    fixture.cluster.kill(0);
+    let after = fixture.disk(0).snapshot_disk();
+    fixture.disk(0).restore_disk(&before);
+    let start = fixture.cluster.starts_as(0, 1);
+    let error = fixture.cluster.universe.run_until(0, async move { start.join().await }).err();
+    assert!(error.expect("a refusal").contains("the metadata is older"));
+    fixture.disk(0).restore_disk(&after);
+    fixture.cut_power_and_restart();
+    fixture.assert_settled_on(1);
+}
+
+#[test]
+fn a_replica_stays_with_its_files_if_the_quorum_names_another_directory() {
+    let mut fixture = Fixture::new(9, BROKERS, &[0], &[]);
+    let backups = [0, 1].map(|disk| fixture.disk(disk).snapshot_disk());
+    fixture.start_move();
+    fixture.cluster.universe.pass(SETTLED);
+    assert_eq!(fixture.directory(0), fixture.target);
+    fixture.cluster.kill(0);
+    (0..2).for_each(|disk| fixture.disk(disk).restore_disk(&backups[disk]));
+    // The second start depends on the committed correction.
+    for _ in 0..2 {
+        fixture.cut_power_and_restart();
+        fixture.assert_settled_on(fixture.source);
+    }
+}
+
+#[test]
 fn invalid_moves_get_kafkas_error_codes() {
     let mut fixture = Fixture::new(6, BROKERS, &[0], &[]);
     assert_eq!(fixture.request_move(0, 7), ErrorCode::LogDirNotFound);

@@ -127,7 +127,9 @@ impl<R: Runtime> Follower<R> {
     ) -> (ReplicateResult, Option<Ticket>) {
         const REFUSED: (ReplicateResult, Option<Ticket>) = (ReplicateResult::Refused, None);
         let ReplicatePartition { key, epoch, from, .. } = *request;
-        if self.context.node.is_diverged.load(Ordering::Relaxed) {
+        // A broker can run with a failed log directory indefinitely, so each retry must not log a failed append.
+        let is_directory_offline = self.shard.is_offline() && self.context.node.log_dirs.len() > 1;
+        if is_directory_offline || self.context.node.is_diverged.load(Ordering::Relaxed) {
             return REFUSED;
         }
         if self.shard.table().leader_epoch(key) < Some(epoch) && !self.wait_for_leader_epoch(key, epoch).await
@@ -245,11 +247,15 @@ impl<R: Runtime> Follower<R> {
             match outcome {
                 Ok((ticket, batch_end)) => (last, end) = (ticket.or(last), batch_end),
                 Err(error) => {
+                    let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) else {
+                        break;
+                    };
                     tracing::warn!(
                         topic = self.context.topic_name(key),
                         partition = %key,
                         offset = end.0,
                         %error,
+                        suppressed,
                         "failed to append a batch from the leader; the leader will retry"
                     );
                     break;

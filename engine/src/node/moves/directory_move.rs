@@ -15,6 +15,7 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use uuid::Uuid;
@@ -195,6 +196,7 @@ impl<R: Runtime> DirectoryMover<R> {
         let intent =
             MoveIntent::new(self.context.runtime.random_id(), self.context.node.log_dirs.of_core(source).id);
         held.intent = Some(intent);
+        self.context.node.latest_move.store(intent.id, Ordering::Release);
         if !planted(Bug::MoveWithoutIntent) {
             intent.store(&self.disk).await?;
         }
@@ -279,6 +281,10 @@ impl<R: Runtime> DirectoryMover<R> {
             self.back_off_quiesced(key, &error).await;
         }
         self.end_reservation(target, key, held.target, true).await;
+        let index = self.context.catalog().image().position().index;
+        self.context
+            .call_shard(target, move |shard| async move { shard.host().record_move_in(index).await })
+            .await;
         let checkpoint = move |mover: Rc<PartitionMover<R>>| async move {
             // The journal has the state, so a failure loses nothing. The shard reports it.
             if !mover.context.is_stopping() {

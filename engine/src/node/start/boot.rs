@@ -15,8 +15,9 @@ use crate::controller::{
 };
 use crate::io::Disk;
 use crate::metadata::{
-    AppendError, Broker, ConfigResource, Image, METADATA_DIRECTORY, MetadataRecord, MoveIntent, OpenError,
-    ProgressFile, QuorumMembership, ReplicaKey, StartHistory, belongs, has_journals,
+    AppendError, Broker, ConfigResource, Image, LAST_MOVE_FILE, METADATA_DIRECTORY, MetadataRecord,
+    MoveIntent, OpenError, ProgressFile, QuorumMembership, ReplicaKey, StartHistory, belongs, has_journals,
+    read_last_move,
 };
 use crate::node::bootstrap::membership::Membership;
 use crate::node::catalog::Catalog;
@@ -52,6 +53,12 @@ pub enum BootError {
     /// Journal recovery failed.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
+    /// A log directory has a replica that the metadata does not know to be there.
+    #[error(
+        "the metadata is older than the log directory {0}, to which a replica has moved since: restore all directories \
+         from the same backup, or delete {0}/{LAST_MOVE_FILE} to discard the moved replicas"
+    )]
+    OutdatedMetadata(String),
     /// Journal recovery failed in a log directory other than the metadata directory.
     #[error("failed to recover the log directory {path}: {error}")]
     LogDir {
@@ -119,6 +126,7 @@ pub(super) async fn boot<D: Disk>(
         read_only: setup.read_only,
         clients: setup.clients.clone(),
         directory_status: setup.directory_status.clone(),
+        latest_move: 0.into(),
         log_dirs: setup.log_dirs(),
         abandoned_moves: abandoned_moves(setup, disk, &image).await?,
     });
@@ -160,6 +168,11 @@ async fn prepare_directories<D: Disk>(
     let (catalog, policy) = (Catalog::new(image.clone(), node), loss_policy(node, image));
     // Every change to a partition raises its epoch, so a partition at epoch 0 has never changed cores.
     let never_moved = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
+    for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks).skip(1) {
+        if read_last_move(disk).await > Some(image.position().index) {
+            return Err(BootError::OutdatedMetadata(dir.path.clone()));
+        }
+    }
     let mut all = Vec::new();
     for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
         let hosted: Vec<_> = catalog.hosted(node, dir.id).collect();
