@@ -77,6 +77,7 @@ class Image(Case):
         self.assertEqual(broker.run(*HEALTHCHECK, check=False).returncode, 1)
         self.assertEqual(broker.run(*ENTRYPOINT, "health", check=False).returncode, 4)
         broker.start(*ENTRYPOINT).wait_until_healthy()
+        self.assertEqual(broker.run("ringlog", "health", "--in-sync").stdout, "ok\n")
         self.assert_backend(broker, "epoll")
         client = Client("-b", "localhost:9092")
         self.assert_serves(client, [1])
