@@ -61,7 +61,7 @@ pub fn pending_elections(image: &Image, may_lead: impl Fn(NodeId) -> bool) -> Ve
     let partitions = image.unled_topics().flat_map(|topic| topic.keyed());
     let pending = partitions.filter(|(_, state)| {
         is_leaderless(image, state)
-            && has_candidates(state, |node| may_lead(node) && !image.is_directory_offline(node, state))
+            && has_candidates(image, state, |node| may_lead(node) && !image.is_directory_offline(node, state))
     });
     pending.map(|(key, _)| key).take(PARTITIONS_AT_ONCE).collect()
 }
@@ -71,12 +71,18 @@ pub(super) fn is_leaderless(image: &Image, state: &PartitionState) -> bool {
 }
 
 /// An election needs one member of the ISR or ELR. If both are empty it needs the whole last known ELR, because any one
-/// of those replicas may be the only one that lost nothing.
-pub(super) fn has_candidates(state: &PartitionState, is_available: impl Fn(NodeId) -> bool) -> bool {
-    if state.eligible().next().is_some() {
+/// of those replicas may be the only one that lost nothing. Replicas in removed log directories do not count.
+pub(super) fn has_candidates(
+    image: &Image,
+    state: &PartitionState,
+    is_available: impl Fn(NodeId) -> bool,
+) -> bool {
+    let exists = |node: &NodeId| !image.is_directory_removed(*node, state);
+    if state.eligible().any(|node| exists(&node)) {
         return state.eligible().any(is_available);
     }
-    !state.last_known_elr.is_empty() && state.last_known_elr.iter().copied().all(is_available)
+    state.last_known_elr.iter().any(exists)
+        && state.last_known_elr.iter().copied().filter(exists).all(is_available)
 }
 
 /// Elects a leader, or demotes candidates that provably lack committed records. `None` means that the election must
@@ -102,7 +108,7 @@ pub fn elect_longest_log(
     complete.retain(|(node, _)| is_available(*node));
     let mut known = old.clone();
     short.iter().for_each(|(node, _)| demote(image, &mut known, *node));
-    if !has_candidates(&known, is_available) {
+    if !has_candidates(image, &known, is_available) {
         let state = next_state(&known, known.isr.clone(), None);
         return (known != *old).then_some(MetadataRecord::PartitionChanged { key, state });
     }

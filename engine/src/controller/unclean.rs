@@ -68,7 +68,7 @@ pub fn automatic_unclean_candidates(
         let may_return = |&node: &NodeId| !(is_lost(node) || image.is_live(node) && is_available(node));
         old.isr.iter().all(|&node| is_lost(node))
             && !old.replicas.iter().any(may_return)
-            && !has_candidates(old, |node| !is_lost(node))
+            && !has_candidates(image, old, |node| !is_lost(node))
     });
     lost.filter_map(|(key, old)| unclean_candidates(image, key, old, &is_available))
         .take(PARTITIONS_PER_REQUEST_MAX)

@@ -146,6 +146,18 @@ fn the_last_in_sync_replica_is_neither_elected_nor_recreated_without_its_directo
 }
 
 #[test]
+fn an_election_among_the_last_known_elr_waits_for_a_failed_directory_but_not_a_removed_one() {
+    let mut cluster = Cluster::with_directories(2);
+    let [intact, affected] = cluster.create_pair(2);
+    (1..=2).for_each(|node| cluster.register(&registration(node, 2), true));
+    assert_eq!(cluster.state(affected).last_known_elr.len(), 2);
+    cluster.report(&with_second(Offline), &[]);
+    assert_eq!(pending_elections(&cluster.image, |_| true), [intact]);
+    cluster.report(&[], &[]);
+    assert_eq!(pending_elections(&cluster.image, |_| true), [intact, affected]);
+}
+
+#[test]
 fn a_sole_replica_waits_for_its_directory_or_an_unclean_election() {
     let mut cluster = Cluster::with_directories(1);
     let [_, key] = cluster.create_pair(1);
