@@ -84,7 +84,12 @@ impl<D: Disk> DirectoryMoveQueue<D> {
         if !self.contains(key, directory) {
             return Ok(());
         }
-        self.moves.borrow_mut().remove(&key);
+        let has_failed = self.moves.borrow_mut().remove(&key).is_some_and(|future| future.failures > 0);
+        // Resuming a completed move does nothing, so the file is rewritten only when the queue has halved.
+        let remaining = self.moves.borrow().len();
+        if !has_failed && remaining > 0 && !remaining.is_power_of_two() {
+            return Ok(());
+        }
         self.disk.replace(&FileName::new(FILE), encode(&self.destinations())).await
     }
 
