@@ -127,6 +127,7 @@ class Container:
         host = ["/bin", "/lib", "/lib64", "/usr/bin", "/usr/lib", "/sys", "/etc/hosts", "/etc/nsswitch.conf"]
         mounts = {path: path for path in host if os.path.exists(path)}
         mounts |= {"/usr/local/bin/ringlog": BINARY, ENTRYPOINT[0]: PACKAGING / "container-entrypoint"}
+        mounts |= {f"{prefix}/ringlog/ringlog.toml": PACKAGING / "ringlog.toml" for prefix in ("/etc", "/usr/share")}
         words = ["bwrap", "--unshare-pid", "--as-pid-1", "--unshare-uts", "--hostname", self.name, "--clearenv"]
         for target, source in sorted((mounts | self.anonymous_volumes | self.mounts).items()):
             mode = "--bind" if Path(source).is_relative_to(self.engine.root) else "--ro-bind"

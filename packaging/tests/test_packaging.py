@@ -100,9 +100,22 @@ class Image(Case):
         ):
             self.assertEqual({name: settings[name] for name in chosen}, chosen)
 
-    def test_an_advertised_address_is_enough_with_or_without_the_packaged_file(self):
-        for mounts in ({}, {"/etc/ringlog/ringlog.toml": PACKAGING / "ringlog.toml"}):
-            settings = self.settings("--set", "advertised.listeners=PLAINTEXT://outside:19092", mounts=mounts)
+    def test_a_kafka_file_cannot_hide_existing_data(self):
+        mounts = {
+            "/mnt/shared/config": self.engine.volume(files={"server.properties": "log.dirs=/tmp/data"}),
+            "/var/lib/ringlog": self.engine.volume(files={"node.json": ""}),
+        }
+        with self.assertRaisesRegex(AssertionError, "/var/lib/ringlog has data"):
+            self.settings(mounts=mounts)
+
+    def test_an_advertised_address_is_enough(self):
+        edited = self.engine.volume(files={"file": (PACKAGING / "ringlog.toml").read_text() + "# edited"})
+        flag = "--set=advertised.listeners=PLAINTEXT://outside:19092"
+        for settings in (
+            self.settings(flag),
+            self.settings(flag, mounts={"/etc/ringlog/ringlog.toml": edited / "file"}),
+            self.settings(env={"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://outside:19092"}),
+        ):
             self.assertEqual(
                 [settings[name] for name in ("listeners", "advertised.listeners", "admin.listen", "log.dirs")],
                 ["PLAINTEXT://:9092", "PLAINTEXT://outside:19092", "0.0.0.0:9644", "/var/lib/ringlog"],
