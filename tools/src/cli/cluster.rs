@@ -237,10 +237,8 @@ impl Cluster {
             }
             let answer: describe_log_dirs::Response<'_> =
                 client.call(&describe_log_dirs::Request { topics: None })?;
-            let code = answer.results.iter().map(|dir| dir.error_code).find(|code| code.is_err());
-            if let Some(code) = code.or(Some(answer.error_code).filter(|code| code.is_err())) {
-                return Err(refused(format!("describe the log directories of broker {node}"), code, None));
-            }
+            // An offline directory has an error of its own and lists no partitions.
+            granted(format!("describe the log directories of broker {node}"), answer.error_code, None)?;
             for topic in answer.results.into_iter().flat_map(|dir| dir.topics) {
                 for p in topic.partitions {
                     *found.entry((topic.name.to_string(), p.partition_index)).or_default() +=

@@ -322,6 +322,6 @@ fn start_log(format: Option<LogFormat>, filter: EnvFilter) {
     // Only a second start could fail, and there is one.
     let _ = match format {
         LogFormat::Pretty => builder.with_ansi(terminal).compact().try_init(),
-        LogFormat::Json => builder.json().try_init(),
+        LogFormat::Json => builder.json().with_span_list(false).try_init(),
     };
 }

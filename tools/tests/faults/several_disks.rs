@@ -82,6 +82,12 @@ fn only_the_partitions_of_a_lost_directory_are_offline_until_it_returns() {
     let broker = start(&[&a, &b]);
     assert_eq!(broker.metric_of_cores("ringlog_log_dir_offline"), [0, 1]);
     assert_eq!(produce(&broker, "t"), online);
+    for command in ["topic list --size".to_owned(), format!("produce -t t -p {}", online[0])] {
+        let mut tool = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let output =
+            tool.args(command.split(' ')).args(["-b", &broker.addr.to_string()]).output().expect("it runs");
+        assert!(output.status.success(), "{command}: {output:?}");
+    }
     create_and_produce(&broker, "meanwhile");
     broker.stop();
 

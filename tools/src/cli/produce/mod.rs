@@ -126,7 +126,15 @@ fn encoding(label: &str) -> Result<&'static Encoding, String> {
 pub fn run(args: &ProduceArgs) -> anyhow::Result<u8> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     ask_for_topic(cluster.first(), args.topic())?;
-    await_topic(cluster.first(), args.topic(), None)?;
+    // Offline partitions do not matter to a producer that names another one.
+    let topics = cluster.existing(&[args.topic().to_owned()]).unwrap_or_default();
+    if !topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .any(|p| Some(p.index) == args.partition && p.leader >= 0)
+    {
+        await_topic(cluster.first(), args.topic(), None)?;
+    }
     let reading = RecordParser::of(args)?;
     let mut producer = Producer { reading, sender: Sender::new(cluster, args)? };
     let decoding = match (args.format, args.encoding) {
