@@ -64,7 +64,12 @@ pub fn directory_records(image: &Image, report: DirectoryReport<'_>) -> Vec<Meta
                     && !(report.is_degraded)(other)
                     && !is_in_maintenance(image, other)
             };
-            Some(change_record(key, old, old.isr.clone(), Some(successors.choose(image, old, is_better)?)))
+            Some(change_record(
+                key,
+                old,
+                old.isr.clone(),
+                Some(successors.choose(image, (key.topic, old), is_better)?),
+            ))
         }
         _ => None,
     };
@@ -108,8 +113,11 @@ fn take_offline(
     // Without a successor, this replica may be the only one that returns with every committed record.
     let stays = !old.isr.iter().copied().any(may_lead);
     let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&other| stays || other != report.node).collect();
-    let leader =
-        if old.leader == Some(report.node) { successors.choose(image, old, may_lead) } else { old.leader };
+    let leader = if old.leader == Some(report.node) {
+        successors.choose(image, (key.topic, old), may_lead)
+    } else {
+        old.leader
+    };
     (leader != old.leader || isr != old.isr).then(|| change_record(key, old, isr, leader))
 }
 

@@ -22,7 +22,7 @@ use super::eligible::{demote, exclude};
 use super::has_replicas;
 use super::maintenance::is_in_maintenance;
 use super::successors::Successors;
-use crate::base::{Bug, LeaderEpoch, NodeId, PartitionKey, planted};
+use crate::base::{Bug, LeaderEpoch, NodeId, PartitionKey, TopicId, planted};
 use crate::io::Address;
 use crate::metadata::{Broker, BrokerSession, Image, MetadataRecord, PartitionState};
 
@@ -118,7 +118,7 @@ fn fence_previous_incarnation(
 ) -> Vec<MetadataRecord> {
     let mut successors = Successors::default();
     let moved = partitions(image).filter(|(_, old)| old.is_eligible(node)).filter_map(|(key, old)| {
-        let mut state = state_after_restart(image, old, node, &is_reachable, &mut successors);
+        let mut state = state_after_restart(image, (key.topic, old), node, &is_reachable, &mut successors);
         if may_lack(key) {
             demote(image, &mut state, node);
         }
@@ -136,7 +136,7 @@ fn fence_previous_incarnation(
 /// been checked.
 fn state_after_restart(
     image: &Image,
-    old: &PartitionState,
+    (topic, old): (TopicId, &PartitionState),
     node: NodeId,
     is_reachable: impl Fn(NodeId) -> bool,
     successors: &mut Successors,
@@ -144,7 +144,7 @@ fn state_after_restart(
     if !old.isr.contains(&node) {
         return next_state(old, old.isr.clone(), old.leader);
     }
-    let Some(next) = successor(image, old, node, is_reachable, successors) else {
+    let Some(next) = successor(image, (topic, old), node, is_reachable, successors) else {
         // Leaving the ISR would make the partition depend on brokers that may never return.
         return next_state(old, old.isr.clone(), None);
     };
@@ -155,7 +155,7 @@ fn state_after_restart(
 /// An ISR member other than `node` that could take over without a comparison of logs.
 fn successor(
     image: &Image,
-    old: &PartitionState,
+    (topic, old): (TopicId, &PartitionState),
     node: NodeId,
     is_reachable: impl Fn(NodeId) -> bool,
     successors: &mut Successors,
@@ -165,7 +165,7 @@ fn successor(
         *other != node && is_in_sync(other) && image.is_replica_online(*other, old) && is_reachable(*other)
     };
     if old.leader? == node {
-        successors.choose(image, old, |other| may_lead(&other))
+        successors.choose(image, (topic, old), |other| may_lead(&other))
     } else {
         old.replicas.iter().copied().find(may_lead)
     }
@@ -203,7 +203,7 @@ pub fn fence_records(
     };
     let mut successors = Successors::default();
     let moved = partitions(image).filter_map(|(key, old)| {
-        let next = successor(image, old, node, &is_reachable, &mut successors);
+        let next = successor(image, (key.topic, old), node, &is_reachable, &mut successors);
         let stays = next.is_none();
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&other| stays || other != node).collect();
         let leader = if old.leader == Some(node) { next } else { old.leader };
@@ -234,7 +234,7 @@ pub fn unwritable_leader_records(
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&node| node != leader).collect();
         let may_lead =
             |node: &NodeId| isr.contains(node) && image.is_replica_online(*node, old) && is_reachable(*node);
-        let next = successors.choose(image, old, |node| may_lead(&node))?;
+        let next = successors.choose(image, (key.topic, old), |node| may_lead(&node))?;
         Some(change_record(key, old, isr, Some(next)))
     });
     changes.take(PARTITIONS_AT_ONCE).collect()
@@ -272,7 +272,7 @@ pub fn handover_records(
                 && image.is_replica_healthy(other, old)
                 && may_lead(other)
         };
-        let next = successors.choose(image, old, is_candidate)?;
+        let next = successors.choose(image, (key.topic, old), is_candidate)?;
         Some(change_record(key, old, old.isr.clone(), Some(next)))
     });
     moved.take(PARTITIONS_AT_ONCE).collect()

@@ -33,6 +33,14 @@ pub fn spread_leaders(
     build_plan(brokers, partitions, &search.partitions, plan.stuck)
 }
 
+/// The partitions of one topic through which a leadership passes from one broker to another.
+#[derive(Clone, Copy)]
+struct Route {
+    first: usize,
+    /// An intermediate broker that takes over `first`, and the partition that it passes on.
+    relay: Option<(NodeId, usize)>,
+}
+
 struct LeaderSearch<'a> {
     partitions: Vec<PlannerPartition>,
     topics: &'a [&'a str],
@@ -43,52 +51,72 @@ struct LeaderSearch<'a> {
 impl LeaderSearch<'_> {
     /// Runs one round over all pairs of brokers, and returns whether any leader changed.
     fn improve(&mut self, active: &BTreeSet<NodeId>) -> bool {
-        let movable = self.movable(active);
+        let all_routes = self.routes(active);
         let mut has_changed = false;
-        for (&(from, to), indexes) in &movable {
-            let mut opposite = movable.get(&(to, from)).into_iter().flatten().copied();
-            for &index in indexes {
-                let Some(topic_gap) = self.topic_gap(index, from, to) else { continue };
+        for (&(from, to), routes) in &all_routes {
+            let mut opposite = all_routes.get(&(to, from)).into_iter().flatten().copied();
+            for &route in routes {
+                let Some(topic_gap) = self.topic_gap(route, from, to) else { continue };
                 let total = |node| self.totals.get(&node).copied().unwrap_or(0);
                 let total_gap = total(from) - total(to);
                 if total_gap < 2 && topic_gap < 2 {
                     continue;
                 }
                 if total_gap < 1 {
-                    // Keep the totals by moving a partition of another topic in the opposite direction.
+                    // Keep the totals by moving a leadership of another topic in the opposite direction.
                     let Some(other) = opposite.find(|other| self.topic_gap(*other, to, from) >= Some(1))
                     else {
                         continue;
                     };
-                    self.set_leader(other, from);
+                    self.transfer(other, from);
                 }
-                self.set_leader(index, to);
+                self.transfer(route, to);
                 has_changed = true;
             }
         }
         has_changed
     }
 
-    /// For each pair of a preferred leader and a follower, the partitions in which they can trade places.
-    fn movable(&self, active: &BTreeSet<NodeId>) -> BTreeMap<(NodeId, NodeId), Vec<usize>> {
-        let mut movable: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-        for (index, partition) in
+    /// The routes between each pair of active brokers, direct ones first.
+    fn routes(&self, active: &BTreeSet<NodeId>) -> BTreeMap<(NodeId, NodeId), Vec<Route>> {
+        let mut routes: BTreeMap<_, Vec<Route>> = BTreeMap::new();
+        // For each topic and leader, one partition that each follower could take over.
+        let mut offers: BTreeMap<_, BTreeMap<NodeId, usize>> = BTreeMap::new();
+        for (first, partition) in
             self.partitions.iter().enumerate().filter(|(_, partition)| !partition.is_fixed)
         {
-            let Some((leader, followers)) = partition.replicas.split_first() else { continue };
-            for follower in
-                followers.iter().filter(|follower| active.contains(leader) && active.contains(follower))
-            {
-                movable.entry((*leader, *follower)).or_default().push(index);
+            let Some((&from, followers)) = partition.replicas.split_first() else { continue };
+            for &to in followers.iter().filter(|to| active.contains(&from) && active.contains(to)) {
+                routes.entry((from, to)).or_default().push(Route { first, relay: None });
+                offers.entry((self.topics[first], from)).or_default().insert(to, first);
             }
         }
-        movable
+        for (&(topic, from), direct) in &offers {
+            for (&via, &first) in direct {
+                let onward = offers.get(&(topic, via)).into_iter().flatten();
+                for (&to, &second) in onward.filter(|(to, _)| **to != from && !direct.contains_key(to)) {
+                    routes.entry((from, to)).or_default().push(Route { first, relay: Some((via, second)) });
+                }
+            }
+        }
+        routes
     }
 
-    /// How many more partitions of this partition's topic `from` leads than `to`. `None` unless `from` leads this one.
-    fn topic_gap(&self, index: usize, from: NodeId, to: NodeId) -> Option<i64> {
-        let count = |node| self.by_topic.get(&(self.topics[index], node)).copied().unwrap_or(0);
-        (self.partitions[index].replicas[0] == from).then(|| count(from) - count(to))
+    /// How many more partitions of the route's topic `from` leads than `to`. `None` if the route is out of date.
+    fn topic_gap(&self, route: Route, from: NodeId, to: NodeId) -> Option<i64> {
+        let count = |node| self.by_topic.get(&(self.topics[route.first], node)).copied().unwrap_or(0);
+        let leads = |(node, index): (NodeId, usize)| self.partitions[index].replicas[0] == node;
+        (leads((from, route.first)) && route.relay.is_none_or(leads)).then(|| count(from) - count(to))
+    }
+
+    fn transfer(&mut self, route: Route, to: NodeId) {
+        match route.relay {
+            None => self.set_leader(route.first, to),
+            Some((via, second)) => {
+                self.set_leader(route.first, via);
+                self.set_leader(second, to);
+            }
+        }
     }
 
     fn set_leader(&mut self, index: usize, leader: NodeId) {

@@ -94,6 +94,14 @@ fn a_decommission_ends_with_even_leaders() {
     assert_eq!(leader_counts(&after_plan(&partitions, &spread)), [2, 2, 2]);
 }
 
+#[test]
+fn leadership_is_relayed_between_brokers_that_share_no_partition() {
+    let brokers = [1, 2, 3].map(|node| broker(node, None, BrokerAvailability::Active));
+    let partitions = [[1, 2], [1, 2], [2, 3]].map(|replicas| partition(&replicas, GIB));
+    let spread = spread_leaders(&brokers, &partitions, &["t"; 3], plan_decommission(&brokers, &partitions));
+    assert_eq!(leader_counts(&after_plan(&partitions, &spread)), [1, 1, 1]);
+}
+
 fn leader_counts(partitions: &[PlannerPartition]) -> [usize; 3] {
     [1, 2, 3].map(|node| partitions.iter().filter(|partition| partition.replicas[0] == NodeId(node)).count())
 }

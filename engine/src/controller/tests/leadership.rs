@@ -58,8 +58,11 @@ fn a_failover_spreads_partitions_that_have_the_same_replica_order() {
     let mut cluster = with_racks(&["a"; 3]);
     let assignments = (0..10).map(|index| (index, [1, 2, 3].map(NodeId).to_vec())).collect();
     cluster.create_one(CreateTopic { assignments, ..CreateTopic::with_defaults("t") }).unwrap();
+    // Only broker 2 can take over this topic, which must not skew the other one.
+    let assignments = (0..4).map(|index| (index, [1, 2].map(NodeId).to_vec())).collect();
+    cluster.create_one(CreateTopic { assignments, ..CreateTopic::with_defaults("a") }).unwrap();
     cluster.fence(&registration(1, 1), &[2, 3]);
-    assert_eq!(leader_counts(&cluster), [0, 5, 5]);
+    assert_eq!(leader_counts(&cluster), [0, 4 + 5, 5]);
 }
 
 #[test]

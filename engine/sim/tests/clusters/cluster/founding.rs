@@ -15,7 +15,7 @@ fn a_founder_that_died_when_others_counted_on_it_votes_once_it_is_back() {
         let universe = Universe::new(step, BROKERS);
         let (nodes, directories) = ((0..BROKERS).map(|_| None).collect(), vec![None; BROKERS]);
         let mut cluster = Cluster {
-            log_dirs: Default::default(),
+            log_dirs: vec![vec![0]; BROKERS],
             universe,
             nodes,
             directories,
@@ -50,7 +50,7 @@ fn a_failed_write_of_the_bootstrap_marker_is_retried() {
     let universe = Universe::new(1, BROKERS);
     let (nodes, directories) = ((0..BROKERS).map(|_| None).collect(), vec![None; BROKERS]);
     let mut cluster = Cluster {
-        log_dirs: Default::default(),
+        log_dirs: vec![vec![0]; BROKERS],
         universe,
         nodes,
         directories,
