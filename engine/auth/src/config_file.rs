@@ -58,13 +58,38 @@ pub fn read_properties(path: &Path) -> Result<Vec<(String, String)>, String> {
 /// A line is malformed.
 pub fn parse_properties(path: &Path, text: &str) -> Result<Vec<(String, String)>, String> {
     let mut entries = Vec::new();
-    PropertiesIter::new_with_encoding(text.as_bytes(), UTF_8)
+    PropertiesIter::new_with_encoding(decode_surrogate_pairs(text).as_bytes(), UTF_8)
         .read_into(|name, value| entries.push((name, value)))
         .map_err(|error| {
             let line = error.line_number().unwrap_or(1);
             format!(r"{} has an invalid escape in line {line}: write a backslash as \\", path.display())
         })?;
     Ok(entries)
+}
+
+/// Java writes a character above U+FFFF as two `\u` escapes, which `java_properties` rejects.
+fn decode_surrogate_pairs(mut rest: &str) -> String {
+    let mut decoded = String::with_capacity(rest.len());
+    while let Some(at) = rest.find('\\') {
+        decoded.push_str(&rest[..at]);
+        rest = &rest[at..];
+        if let Some((character, after)) = split_surrogate_pair(rest) {
+            decoded.push(character);
+            rest = after;
+        } else {
+            // An escaped backslash does not start another escape.
+            let (kept, after) = rest.split_at(if rest.starts_with(r"\\") { 2 } else { 1 });
+            decoded.push_str(kept);
+            rest = after;
+        }
+    }
+    decoded + rest
+}
+
+fn split_surrogate_pair(text: &str) -> Option<(char, &str)> {
+    let unit = |at: usize| u16::from_str_radix(text.get(at..at + 6)?.strip_prefix(r"\u")?, 16).ok();
+    let character = char::decode_utf16([unit(0)?, unit(6)?]).next()?.ok()?;
+    (character.len_utf16() == 2).then(|| (character, &text[12..]))
 }
 
 fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, &'static str> {
@@ -109,6 +134,21 @@ mod tests {
         let unmarked = utf16(TEXT, u16::to_le_bytes);
         for bytes in [&unmarked[..], b"\xff\xfe\0\0a\0\0\0", b"\xff\xfea", b"a=\xc3\xa4\nb=\xe4"] {
             assert!(decode(bytes).is_err(), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn surrogate_pairs_are_decoded() {
+        let parse = |value: &str| parse_properties(Path::new("client"), &format!("a={value}"));
+        for (value, expected) in [
+            (r"\u00e4\uD83D\uDE42\\\ud83d\ude42", r"ä🙂\🙂"),
+            (r"\\uD83D\\uDE42", r"\uD83D\uDE42"),
+            (r"\u005c\u006e\é", r"\né"),
+        ] {
+            assert_eq!(parse(value).unwrap()[0].1, expected);
+        }
+        for unpaired in [r"\uD83D", r"\uDE42\uD83D", r"\\uD83D\uDE42"] {
+            assert!(parse(unpaired).is_err(), "{unpaired}");
         }
     }
 
