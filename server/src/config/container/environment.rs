@@ -50,7 +50,8 @@ impl<'a> Environment<'a> {
     /// The variable, setting and value of each assignment. A later one overrides an earlier one.
     pub(super) fn assignments(&self) -> impl Iterator<Item = (&'a str, String, String)> {
         let regular = self.variables.iter().filter_map(|(variable, value)| {
-            let (setting, value) = (self.setting_name(variable)?, escapes::decode(value));
+            let setting = self.setting_name(variable)?;
+            let value = escapes::decode_setting(&setting, value);
             let is_unset =
                 value.is_empty() && ["listeners", "log.dirs", "cluster.id"].contains(&setting.as_str());
             (!is_unset && is_known(&setting, &value)).then_some((variable.as_str(), setting, value))

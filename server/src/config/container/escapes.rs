@@ -1,5 +1,25 @@
 //! Kafka's images copy variables into a properties file, so Compose files use that format's escapes.
 
+use auth::jaas::LoginModule;
+
+/// Endings of the names of settings that hold a secret or a data directory.
+const LITERAL_ENDINGS: [&str; 5] = [".password", ".secret", ".secret.key", "log.dir", "log.dirs"];
+
+/// Decodes a setting's value, unless that would change a credential, principal or directory that works as written. Existing
+/// deployments depend on those.
+pub(super) fn decode_setting(setting: &str, value: &str) -> String {
+    let decoded = decode(value);
+    let is_literal = if setting.ends_with("sasl.jaas.config") {
+        LoginModule::parse(value)
+            .is_ok_and(|module| module.options.iter().all(|(name, _)| !name.contains('\\')))
+    } else if setting == "super.users" {
+        decoded.trim().contains(char::is_control)
+    } else {
+        LITERAL_ENDINGS.iter().any(|ending| setting.ends_with(ending))
+    };
+    if is_literal { value.to_owned() } else { decoded }
+}
+
 /// Decodes the escapes. A value with any other backslash, such as the regex `\w+`, was not written for a properties file, and
 /// is kept whole.
 pub(super) fn decode(value: &str) -> String {

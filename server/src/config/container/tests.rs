@@ -49,6 +49,22 @@ fn values_may_use_properties_escapes() {
 }
 
 #[test]
+fn credentials_and_directories_that_work_as_written_are_not_decoded() {
+    assert_eq!(load(r"KAFKA_LOG_DIRS=/a\tb", &[]).unwrap().broker.log_dirs, [r"/a\tb"]);
+    for (setting, literal) in [
+        ("ssl.key.password", r"a\nb"),
+        ("interbroker.secret", r"a\\b"),
+        ("super.users", r"User:CORP\tom"),
+        ("sasl.jaas.config", r#"M required user_a="b\"c\\d";"#),
+    ] {
+        assert_eq!(escapes::decode_setting(setting, literal), literal);
+    }
+    for escaped in ["M required \\\n a=\"b\";", r#"M required a=\"b\";"#, r#"M required \na="b";"#] {
+        assert!(!escapes::decode_setting("sasl.jaas.config", escaped).contains('\\'), "{escaped}");
+    }
+}
+
+#[test]
 fn stores_and_passwords_come_from_the_secrets_directory() {
     let names = "KAFKA_SSL_KEYSTORE_FILENAME=keys.jks KAFKA_SSL_KEYSTORE_CREDENTIALS=creds";
     let variables = format!("{names} KAFKA_ADVERTISED_LISTENERS=SSL://kafka:1");
