@@ -86,7 +86,8 @@ pub fn run(args: &DebugArgs) -> anyhow::Result<()> {
     // Settings are read first, so that their secrets can be removed from the logs.
     let mut redactor = Redactor::default();
     let environment = redactor.settings(sources::environment());
-    let config = options.config.as_deref().map(|file| Ok(redactor.settings(sources::config_file(file)?)));
+    let config =
+        options.config.as_deref().map(|file| Ok(redactor.file_settings(sources::config_file(file)?)));
 
     let mut bundle = Bundle::create(&path, now, &redactor)?;
     bundle.add("version.txt", Ok(format!("ringlog {}\n", server::BUILD)))?;

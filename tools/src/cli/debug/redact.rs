@@ -12,8 +12,8 @@ const HIDDEN: &str = "[hidden]";
 const KNOWN_VALUE_BYTES_MIN: usize = 4;
 
 /// Parts of the names of settings that may hold secrets. `opts` covers JVM options.
-const SECRET_WORDS: [&str; 9] =
-    ["pass", "secret", "token", "jaas", "key", "credential", "user.info", "opts", "hmac"];
+const SECRET_WORDS: [&str; 10] =
+    ["pass", "pwd", "secret", "token", "jaas", "key", "credential", "user.info", "opts", "hmac"];
 
 /// Endings of the names of settings that only describe a secret.
 const PUBLIC_ENDINGS: [&str; 5] = [".location", ".filename", ".type", ".algorithm", ".ms"];
@@ -43,7 +43,6 @@ impl Redactor {
     pub(super) fn settings(&mut self, settings: Vec<(String, String)>) -> String {
         let mut lines = String::new();
         for (name, mut value) in settings {
-            // A broken line continuation turns JAAS options into settings.
             if is_secret(&name) || !name.contains('.') && value.contains('"') {
                 self.remember(&value);
                 HIDDEN.clone_into(&mut value);
@@ -51,6 +50,21 @@ impl Redactor {
             lines.extend([&name, "=", &value, "\n"]);
         }
         lines
+    }
+
+    /// Like [`Self::settings`], for a configuration file. A broken line continuation turns JAAS options and the lines of a
+    /// private key into entries, so those are hidden along with their names.
+    pub(super) fn file_settings(&mut self, mut settings: Vec<(String, String)>) -> String {
+        for (name, value) in &mut settings {
+            let is_setting = name == "listeners"
+                || name.contains('.') && !name.contains("user_") && !name.contains("LoginModule");
+            if !is_setting {
+                self.remember(value);
+                HIDDEN.clone_into(name);
+                HIDDEN.clone_into(value);
+            }
+        }
+        self.settings(settings)
     }
 
     /// Remembers a value, the items of a list and the quoted options of a JAAS entry.
@@ -121,6 +135,20 @@ mod tests {
             assert!(!redacted.contains("hunter2"), "{redacted}");
             assert!(redacted.starts_with("before\n") && redacted.ends_with("\nafter"), "{redacted}");
         }
+    }
+
+    #[test]
+    fn broken_line_continuations_reveal_no_secrets() {
+        let file = tempfile::NamedTempFile::with_suffix(".properties").unwrap();
+        let lines = "sasl.jaas.config=a.PlainLoginModule required\nuser_bob=\"hunter1\"\nuser_j.doe=\"hunter2\";\n\
+                     ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nMIIhunter3\n-----END PRIVATE KEY-----\n\
+                     listeners=A://:1\nnum.partitions=7\n";
+        std::fs::write(&file, lines).unwrap();
+        let shown = Redactor::default().file_settings(server::config::file_settings(file.path()).unwrap());
+        assert!(
+            !shown.contains("hunter") && shown.ends_with("listeners=A://:1\nnum.partitions=7\n"),
+            "{shown}"
+        );
     }
 
     #[test]
