@@ -154,11 +154,12 @@ fn forget(cluster: &mut Cluster, leaving: DepartingBroker, stop: &AtomicBool) ->
 
 /// Closes or opens a broker for new replicas. One that is gone gets none anyway, and other brokers than ours may not know of it.
 pub(super) fn cordon(cluster: &mut Cluster, node: i32, changes: &[ConfigChange]) -> anyhow::Result<()> {
-    if !cluster.members.contains_key(&node) {
-        return Ok(());
-    }
     let broker = Resource { kind: RESOURCE_BROKER, name: node.to_string() };
-    match apply(cluster, &broker, changes, false) {
+    // A starting broker is listed in the metadata shortly before it accepts connections.
+    let altered = patiently(cluster, |cluster| {
+        if cluster.members.contains_key(&node) { apply(cluster, &broker, changes, false) } else { Ok(()) }
+    });
+    match altered {
         Err(perf::load::client::ClientError::Refused {
             code: ErrorCode::InvalidConfig | ErrorCode::InvalidRequest,
             ..
