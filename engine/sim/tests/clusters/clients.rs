@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     /// Commits an offset, for a consumer that is no member. `None` if nobody says soon what became of it.
-    fn commit(&self, coordinator: usize, topic: &'static str) -> Option<ErrorCode> {
+    pub(crate) fn commit(&self, coordinator: usize, topic: &'static str) -> Option<ErrorCode> {
         let runtime = SimRuntime::new(self.universe.machine(coordinator).clone(), true);
         self.ask(coordinator, async move |connection| {
             let partition = offset_commit::Partition { committed_offset: 1, ..Default::default() };
@@ -122,7 +122,7 @@ impl Cluster {
     }
 
     /// A group has committed something, and this broker coordinates it.
-    fn begin_group(&self) -> usize {
+    pub(crate) fn begin_group(&self) -> usize {
         assert_eq!(self.create(0, "orders", 1), ErrorCode::None);
         for _ in 0..50 {
             if let Some(coordinator) = self.coordinator(0)

@@ -14,6 +14,7 @@ mod identity;
 mod join;
 mod lanes;
 mod metadata_faults;
+mod monitoring;
 mod planted_bugs;
 mod reassign;
 mod replication;

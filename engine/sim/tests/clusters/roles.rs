@@ -38,7 +38,7 @@ fn start(cluster: &mut Cluster, machine: usize, roles: &str, voters: &[usize]) -
 }
 
 /// Starts all stopped nodes. The first three machines are brokers, and the others are dedicated controllers.
-fn start_isolated(cluster: &mut Cluster) {
+pub(crate) fn start_isolated(cluster: &mut Cluster) {
     let voters: Vec<usize> = (BROKERS..cluster.nodes.len()).collect();
     let stopped: Vec<usize> =
         (0..cluster.nodes.len()).filter(|machine| cluster.nodes[*machine].is_none()).collect();
