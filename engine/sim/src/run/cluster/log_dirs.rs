@@ -1,6 +1,7 @@
 //! Requests moves between log directories, and checks that they leave no files behind.
 
 use engine::io::FileName;
+use engine::metadata::{Image, UNCOMMITTED_DIRECTORY};
 use wire::alter_replica_log_dirs::{Dir, Request, Response, Topic};
 use wire::{ErrorCode, Message, Reader};
 
@@ -52,4 +53,10 @@ pub(super) fn check_directories_online(brokers: &Brokers, partition: &Partition)
         Some(node) => Err(partition.told(&format!("its log directory on broker {} is offline", node.0))),
         None => Ok(()),
     }
+}
+
+/// False while a broker overrides a replica's directory in its own image and has yet to commit that correction.
+pub(super) fn is_committed(image: &Image) -> bool {
+    let partitions = image.topics().flat_map(|topic| &topic.partitions);
+    partitions.flat_map(|state| &state.directories).all(|replica| replica.move_id != UNCOMMITTED_DIRECTORY)
 }
