@@ -17,7 +17,8 @@ pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broke
     let plan = &settled.plan;
     eprintln!("ringlog {}  bench \"{}\"", env!("CARGO_PKG_VERSION"), settled.name);
     terminal::note(&super::floors::machine_line(machine));
-    let cores = broker.cores.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
+    let cores: std::collections::BTreeSet<_> = broker.cores.iter().collect();
+    let cores = cores.into_iter().map(u32::to_string).collect::<Vec<_>>().join(",");
     let pinned = if cores.is_empty() { String::new() } else { format!(" on core {cores}") };
     let place = broker.pid.map(|pid| format!(" · pid {pid}")).unwrap_or_default();
     let generator = generator_label(plan);
@@ -132,6 +133,10 @@ fn local_args(args: &BenchArgs) -> Vec<String> {
     if let Some(file) = &args.floors {
         words.push("--floors".to_string());
         words.extend(file.as_deref().map(path_text));
+    }
+    // The number of disks changes the result, whereas the path of a single one is specific to the host.
+    if crate::default_dirs::split(&args.data).len() > 1 {
+        push_each(&mut words, "data", [path_text(&args.data)]);
     }
     push_each(&mut words, "broker-cores", &args.broker_cores);
     push_each(&mut words, "broker-binary", args.broker_binary.as_deref().map(path_text));

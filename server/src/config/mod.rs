@@ -315,7 +315,11 @@ fn warning(broker: &BrokerSettings, unknown: &[String]) -> Option<String> {
         parts.push(format!("ignored unknown settings: {}", unknown.join(", ")));
     }
     let brokers = broker.peers.as_ref().map_or(1, |peers| peers.voters.len().max(peers.bootstrap.len() + 1));
-    if usize::from(broker.default_replication_factor.unsigned_abs()) > brokers {
+    // Dedicated controllers say nothing about the number of brokers.
+    let is_combined = broker.roles.is_broker() && broker.roles.is_controller();
+    if (is_combined || broker.peers.is_none())
+        && usize::from(broker.default_replication_factor.unsigned_abs()) > brokers
+    {
         let there = match brokers {
             1 => "there is one broker".to_owned(),
             _ => format!("there are {brokers} brokers"),
