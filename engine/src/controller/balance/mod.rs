@@ -5,6 +5,7 @@
 //! | `cost` | the cost function that every move must reduce |
 //! | `plan` | the greedy search for moves |
 //! | `swap` | replica swaps between two brokers, for when no single move helps |
+//! | `topics` | evening out the replicas of each topic |
 //! | `leaders` | evening out the preferred leaders of each topic |
 //! | `steps` | grouping moves into batches, and estimating their duration |
 //!
@@ -17,11 +18,13 @@ mod steps;
 mod swap;
 #[cfg(test)]
 mod tests;
+mod topics;
 
 pub use cost::{PlacementCost, placement_cost};
 pub use leaders::spread_leaders;
 pub use plan::{PartitionMove, RebalancePlan, plan, plan_decommission};
 pub use steps::{duration, steps};
+pub use topics::spread_replicas;
 
 use crate::base::NodeId;
 

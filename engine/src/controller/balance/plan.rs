@@ -115,7 +115,7 @@ pub(super) struct PlanSearch<'a> {
 }
 
 impl<'a> PlanSearch<'a> {
-    fn new(brokers: &'a [PlannerBroker], partitions: Vec<PlannerPartition>) -> PlanSearch<'a> {
+    pub(super) fn new(brokers: &'a [PlannerBroker], partitions: Vec<PlannerPartition>) -> PlanSearch<'a> {
         let model = CostModel::new(brokers, &partitions);
         let loads = model.loads(&partitions);
         PlanSearch { model, brokers, partitions, loads }
@@ -215,7 +215,7 @@ impl<'a> PlanSearch<'a> {
 
     /// The cost change of moving the replica at index `slot` of partition `at` to the broker at index `to`, or `None`
     /// if the move is not allowed.
-    fn move_delta(&self, at: usize, slot: usize, to: usize) -> Option<CostDelta> {
+    pub(super) fn move_delta(&self, at: usize, slot: usize, to: usize) -> Option<CostDelta> {
         let PlannerPartition { replicas, bytes, .. } = &self.partitions[at];
         let node = self.brokers[to].node;
         let from = self.model.broker_index(replicas[slot])?;

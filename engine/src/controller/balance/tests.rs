@@ -102,6 +102,25 @@ fn leadership_is_relayed_between_brokers_that_share_no_partition() {
     assert_eq!(leader_counts(&after_plan(&partitions, &spread)), [1, 1, 1]);
 }
 
+#[test]
+fn a_new_broker_gets_its_share_of_a_small_topic_despite_many_empty_partitions() {
+    let brokers = [1, 2, 3, 4].map(|node| broker(node, None, BrokerAvailability::Active));
+    let topics = [&["orders"; 12][..], &["idle"; 50]].concat();
+    let spread = |partitions: &[_]| {
+        let replicas = spread_replicas(&brokers, partitions, &topics, plan(&brokers, partitions));
+        spread_leaders(&brokers, partitions, &topics, replicas)
+    };
+    for bytes in [0, 170_000, 20 << 20, GIB] {
+        let replicas = |index: usize| [[1, 2, 3], [2, 3, 1], [3, 1, 2]][index % 3];
+        let partitions: Vec<_> =
+            (0..62).map(|index| partition(&replicas(index), if index < 12 { bytes } else { 0 })).collect();
+        let after = after_plan(&partitions, &spread(&partitions));
+        let held = after[..12].iter().filter(|partition| partition.replicas.contains(&NodeId(4))).count();
+        assert_eq!((held, leader_counts(&after[..12])), (9, [3, 3, 3]), "{bytes} bytes per partition");
+        assert_eq!(spread(&after).moves, []);
+    }
+}
+
 fn leader_counts(partitions: &[PlannerPartition]) -> [usize; 3] {
     [1, 2, 3].map(|node| partitions.iter().filter(|partition| partition.replicas[0] == NodeId(node)).count())
 }

@@ -6,7 +6,7 @@ use std::thread::sleep;
 
 use clap::Args;
 use engine::base::NodeId;
-use engine::controller::balance::{RebalancePlan, plan_decommission};
+use engine::controller::balance::RebalancePlan;
 use wire::ErrorCode;
 use wire::describe_configs::RESOURCE_BROKER;
 
@@ -62,7 +62,7 @@ pub(in crate::cli) fn run(
         );
         anyhow::bail!("there is no broker {node}");
     }
-    let plan = first.plan(plan_decommission);
+    let plan = first.plan_decommission();
     check(&first, &plan, node)?;
     let planned = PlanSummary { survey: &first, moves: &plan.moves, rate };
     if !look.is_json() {
@@ -116,7 +116,7 @@ fn empty(
             return Ok(PlanOutcome::Stopped);
         }
         let survey = patiently(cluster, |cluster| survey(cluster, Some(leaving)))?;
-        let plan = survey.plan(plan_decommission);
+        let plan = survey.plan_decommission();
         check(&survey, &plan, leaving.node)?;
         let end = execute(cluster, &survey, &plan.moves, rate, stop)?;
         if end == PlanOutcome::Stopped || plan.before.leaving == 0 {

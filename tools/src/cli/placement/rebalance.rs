@@ -3,7 +3,6 @@
 use std::sync::atomic::AtomicBool;
 
 use clap::Args;
-use engine::controller::balance::plan;
 
 use super::ReassignmentArgs;
 use super::execute::{PlanOutcome, execute, patiently, take_back, until_still};
@@ -58,7 +57,7 @@ pub(super) fn spread(
         return Ok(exit::INTERRUPTED);
     }
     let survey = patiently(cluster, |cluster| survey(cluster, None))?;
-    let plan = survey.plan(plan);
+    let plan = survey.plan_rebalance();
     let planned = PlanSummary { survey: &survey, moves: &plan.moves, rate };
     if !look.is_json() {
         print!("{}", planned.text(terminal_columns()));

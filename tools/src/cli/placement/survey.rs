@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 
 use engine::base::NodeId;
 use engine::controller::balance::{
-    BrokerAvailability, PlannerBroker, PlannerPartition, RebalancePlan, spread_leaders, usable_capacity,
+    BrokerAvailability, PlannerBroker, PlannerPartition, RebalancePlan, plan, plan_decommission,
+    spread_leaders, spread_replicas, usable_capacity,
 };
 use perf::load::client::ClientError;
 use wire::{ApiKey, describe_log_dirs};
@@ -34,13 +35,21 @@ pub(super) struct ClusterSurvey {
 }
 
 impl ClusterSurvey {
-    /// Runs a replica planner, and evens out the preferred leaders of its result.
-    pub(super) fn plan(
-        &self,
-        planner: fn(&[PlannerBroker], &[PlannerPartition]) -> RebalancePlan,
-    ) -> RebalancePlan {
-        let topics: Vec<&str> = self.places.iter().map(|(topic, _)| topic.as_str()).collect();
-        spread_leaders(&self.members, &self.holdings, &topics, planner(&self.members, &self.holdings))
+    /// Balances the totals of all brokers, then the replicas and preferred leaders of each topic.
+    pub(super) fn plan_rebalance(&self) -> RebalancePlan {
+        let (brokers, partitions, topics) = (&self.members, &self.holdings, &self.topics());
+        let replicas = spread_replicas(brokers, partitions, topics, plan(brokers, partitions));
+        spread_leaders(brokers, partitions, topics, replicas)
+    }
+
+    /// Empties the leaving broker and evens out the preferred leaders. No other replicas move.
+    pub(super) fn plan_decommission(&self) -> RebalancePlan {
+        let drained = plan_decommission(&self.members, &self.holdings);
+        spread_leaders(&self.members, &self.holdings, &self.topics(), drained)
+    }
+
+    fn topics(&self) -> Vec<&str> {
+        self.places.iter().map(|(topic, _)| topic.as_str()).collect()
     }
 }
 
