@@ -171,7 +171,8 @@ fn the_backlog_outlives_a_failed_journal() {
         let checkpoints = || broker.metric("ringlog_checkpoints_total");
         let before = checkpoints();
         until_within(2 * PATIENCE, "checkpoints succeed again", || checkpoints() >= before + 2);
-        assert!(backlog_bytes(&broker) > 0, "the kill must leave a backlog");
+        // On a busy machine, the producers can pause long enough for the backlog to drain.
+        until_within(2 * PATIENCE, "the kill will leave a backlog", || backlog_bytes(&broker) > 0);
         broker.kill();
     });
     // Linux reports a past write error to the next sync of the file system, which would fail one start.
