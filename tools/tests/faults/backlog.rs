@@ -78,7 +78,13 @@ fn build_backlog(broker: Process, end: impl FnOnce(Process)) -> Vec<Producer> {
     let (address, counts) = (broker.addr, producers.iter().map(|_| AtomicU64::new(0)).collect::<Vec<_>>());
     std::thread::scope(|scope| {
         for (producer, count) in producers.iter_mut().zip(&counts) {
-            scope.spawn(move || producer.run(address, count));
+            // A producer stops at a storage error, and without load the backlog would drain.
+            scope.spawn(move || {
+                while producer.run(address, count).is_err() && std::mem::take(&mut producer.had_storage_error)
+                {
+                    std::thread::sleep(Duration::from_millis(50));
+                }
+            });
         }
         until_within(2 * PATIENCE, "a backlog builds up", || {
             counts.iter().all(|count| count.load(Ordering::Relaxed) > 3 * FLUSH_MESSAGES as u64)
@@ -171,7 +177,6 @@ fn the_backlog_outlives_a_failed_journal() {
         let checkpoints = || broker.metric("ringlog_checkpoints_total");
         let before = checkpoints();
         until_within(2 * PATIENCE, "checkpoints succeed again", || checkpoints() >= before + 2);
-        // On a busy machine, the producers can pause long enough for the backlog to drain.
         until_within(2 * PATIENCE, "the kill will leave a backlog", || backlog_bytes(&broker) > 0);
         broker.kill();
     });

@@ -34,6 +34,8 @@ pub(crate) struct Shape {
 /// One producer. Its records are numbered; each is a batch, and its sequence is its number.
 #[derive(Clone, Debug)]
 pub(crate) struct Lane {
+    /// Whether the broker has responded with a storage error.
+    pub(crate) had_storage_error: bool,
     pub(crate) shape: Shape,
     number: usize,
     producer: i64,
@@ -56,7 +58,7 @@ impl Lane {
         let answer = init_producer_id::Response::decode(4, &mut Reader::new(&body)).expect("an answer");
         assert_eq!(answer.error_code, ErrorCode::None);
         let (producer, epoch) = (answer.producer_id, answer.producer_epoch);
-        Lane { shape, number, producer, epoch, acknowledged: Vec::new(), sent: 0 }
+        Lane { had_storage_error: false, shape, number, producer, epoch, acknowledged: Vec::new(), sent: 0 }
     }
 
     fn key(&self, record: u32) -> Option<u32> {
@@ -85,6 +87,7 @@ impl Lane {
         let body = line.try_receive(ApiKey::Produce, 9)?;
         let (error, offset) = produced(9, body);
         if error == ErrorCode::KafkaStorageError && self.shape.may_fail {
+            self.had_storage_error = true;
             return Err(Gone);
         }
         assert_eq!(error, ErrorCode::None, "{:?}", self.shape);
