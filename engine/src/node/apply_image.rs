@@ -97,6 +97,7 @@ impl<R: Runtime> Core<R> {
         }
         self.replicas.update_partition_counts(&old, &new);
         self.context.set_catalog(new);
+        self.replicas.forward_queued_rejections();
         self.reconcile_coordinators();
         self.context.metadata_applied.notify();
     }

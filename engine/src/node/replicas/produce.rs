@@ -74,8 +74,41 @@ impl<R: Runtime> ReplicaManager<R> {
         let blocked = &self.blocked_appends[usize::from(from.0)];
         let is_blocked = !blocked.queue.borrow().is_empty();
         if is_blocked || self.append_from_core(from, &append).is_err() {
+            self.forward_rejection(&append);
             blocked.queue.borrow_mut().push_back(append);
             blocked.added.notify();
+        }
+    }
+
+    /// The core that has taken over this broker's replica of a partition, if it is no longer on this one.
+    pub(in crate::node) fn new_owner(&self, key: PartitionKey) -> Option<CoreId> {
+        let (catalog, node) = (self.context.catalog(), &self.context.node);
+        let state = catalog.image().partition(key).filter(|state| node.has_replica(state))?;
+        Some(node.core_of(state)).filter(|owner| *owner != self.context.id)
+    }
+
+    /// Applies [`Self::forward_rejection`] to the queued appends, after a metadata change.
+    pub(in crate::node) fn forward_queued_rejections(&self) {
+        for blocked in &self.blocked_appends {
+            blocked.queue.borrow().iter().for_each(|append| self.forward_rejection(append));
+        }
+    }
+
+    /// If the partition has moved, notifies its new core that this batch will be retried. That core would otherwise
+    /// accept the next batch of a new producer as its first.
+    fn forward_rejection(&self, append: &CrossCoreAppend) {
+        let key = append.key;
+        if let Some(&header) = BatchHeader::peek(&append.batch).filter(|header| header.producer_id() >= 0)
+            && let Some(owner) = self.new_owner(key)
+        {
+            let context = self.context.clone();
+            self.context.runtime.spawn(async move {
+                context
+                    .call_shard(owner, move |shard| async move {
+                        shard.appender().record_rejected_batch(key, &header)
+                    })
+                    .await;
+            });
         }
     }
 
@@ -104,6 +137,7 @@ impl<R: Runtime> ReplicaManager<R> {
             }
             Err(AppendError::Backpressure) => Err(AppendError::Backpressure),
             Err(error) => {
+                self.forward_rejection(append);
                 let bytes = append.batch.len();
                 let (op, part, result, lacks) = (append.op, append.part, Err(error), AckErrors::new());
                 let message = CoreMessage::Appended { op, part, bytes, result, lacks };

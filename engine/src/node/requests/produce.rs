@@ -268,7 +268,12 @@ impl<R: Runtime> ProduceContext<'_, R> {
         }
         match self.append_local(now, key, &batch, verification).await {
             Ok(appended) => BatchOutcome::Local { key, appended, append_time },
-            Err(error) => BatchOutcome::rejected(errors::from_append_error(&error)),
+            Err(error) => {
+                if let Some(owner) = self.core.replicas.new_owner(key) {
+                    Box::pin(self.record_rejection(owner, key, &batch)).await;
+                }
+                BatchOutcome::rejected(errors::from_append_error(&error))
+            }
         }
     }
 
