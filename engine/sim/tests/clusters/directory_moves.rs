@@ -2,9 +2,14 @@
 
 use std::time::Duration;
 
+use engine::base::{ProducerEpoch, ProducerId};
+use engine::record::{BatchBuilder, Codec};
 use sim::World;
-use sim::node::log_dir_path;
-use wire::{ErrorCode, Message, Reader, alter_replica_log_dirs as alter, describe_log_dirs as describe};
+use sim::node::{Connection, log_dir_path};
+use wire::{
+    ErrorCode, List, Message, Reader, Records, alter_replica_log_dirs as alter,
+    describe_log_dirs as describe, produce,
+};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 use crate::txn_client::create;
@@ -274,4 +279,56 @@ pub(crate) fn survives_a_commit_that_the_broker_missed() -> bool {
     fixture.disk(0).faults(|faults| faults.flushes_late = Duration::ZERO);
     fixture.cut_power_and_restart();
     fixture.cluster.consume(TOPIC) == fixture.acknowledged
+}
+
+/// Pipelines the first two batches of a new producer, a few milliseconds apart, and returns their results.
+async fn first_two_batches(world: &World, mut connection: Connection, producer: i64) -> Vec<ErrorCode> {
+    let (mut correlations, mut errors) = (Vec::new(), Vec::new());
+    for sequence in 0..2 {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.set_producer(ProducerId(producer), ProducerEpoch(0), sequence);
+        builder.push(1_700_000_000_000, None, Some(b"value"), &[]);
+        let batch = builder.finish();
+        let partitions = [produce::PartitionData { index: 0, records: Records::copied(&batch) }];
+        let topics =
+            [produce::TopicData { name: TOPIC, partition_data: List::of(&partitions), ..Default::default() }];
+        connection.send(
+            9,
+            &produce::Request {
+                acks: -1,
+                timeout_ms: 5_000,
+                topic_data: List::of(&topics),
+                ..Default::default()
+            },
+        );
+        correlations.push(connection.correlation());
+        world.sleep(Duration::from_millis(5)).await;
+    }
+    for correlation in correlations {
+        let body = connection.receive(produce::Request::KEY, 9, correlation).await.expect("a response");
+        let response = produce::Response::decode(9, &mut Reader::new(&body)).expect("it parses");
+        let topic = response.responses.iter().next().expect("a topic");
+        errors.extend(topic.partition_responses.iter().map(|partition| partition.error_code));
+    }
+    errors
+}
+
+#[test]
+fn a_new_producers_second_batch_cannot_overtake_its_first_during_a_move() {
+    let fixture = Fixture::new(1, 1, &[0], &[]);
+    let (node, world) =
+        (fixture.cluster.nodes[0].as_ref().expect("it runs"), fixture.cluster.universe.machine(0));
+    let producers = (0..800_u16).map(|producer| {
+        let (connection, world) = (node.connect(usize::from(producer % 4)), world.clone());
+        async move {
+            world.sleep(Duration::from_micros(250 * u64::from(producer))).await;
+            first_two_batches(&world, connection, producer.into()).await
+        }
+    });
+    let producers: Vec<_> = producers.collect();
+    fixture.start_move();
+    let results = fixture.cluster.universe.run_until(0, futures_util::future::join_all(producers));
+    let rejected: Vec<_> = results.iter().filter(|errors| errors[0].is_err()).collect();
+    assert!(!rejected.is_empty(), "no batch raced with the move");
+    assert!(rejected.iter().all(|errors| errors[1].is_err()), "{rejected:?}");
 }
