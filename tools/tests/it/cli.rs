@@ -128,7 +128,8 @@ fn wrong_usage_ends_with_2() {
 fn a_disk_that_cannot_take_the_run_ends_with_3_before_anything_starts() {
     let out = tempfile::tempdir().expect("a directory");
     let out = out.path().to_str().expect("utf-8");
-    ends_with(&["bench", "--data", "/dev/shm/ringlog-test", "--out", out], 3, "in memory");
+    let memory = tempfile::tempdir_in("/dev/shm").expect("a directory in memory");
+    ends_with(&["bench", "--data", memory.path().to_str().expect("utf-8"), "--out", out], 3, "in memory");
     let dir = crate::harness::directory();
     let data = dir.path().to_str().expect("utf-8");
     let args = ["bench", "--data", data, "--out", out, "--disk-budget", "900000GiB"];
