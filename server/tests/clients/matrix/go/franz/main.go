@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -79,7 +80,8 @@ func taken(cl *kgo.Client, count int, limit time.Duration) ([]*kgo.Record, error
 		if timed.Err() != nil {
 			return records, fmt.Errorf("%d of %d records in %v", len(records), count, limit)
 		}
-		if err := fetches.Err(); err != nil {
+		// The client reports a join that races with a broker restart, and then retries it.
+		if err := fetches.Err(); err != nil && !errors.Is(err, syscall.ECONNREFUSED) {
 			return records, err
 		}
 		records = append(records, fetches.Records()...)
