@@ -1,5 +1,5 @@
-//! Hints to the current leader (KIP-951), shared by Produce and Fetch responses. Both are carried
-//! only in tagged fields, which have versions of their own.
+//! Hints to the current leader (KIP-951), shared by Produce, Fetch, ShareFetch and ShareAcknowledge
+//! responses. The enclosing field determines the versions.
 
 use std::borrow::Cow;
 
