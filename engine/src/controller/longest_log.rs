@@ -37,6 +37,11 @@ impl LogReport {
         self.log_end < other.high_watermark && (other.last_epoch.0 < 0 || self.last_epoch <= other.last_epoch)
     }
 
+    /// Whether `other` has deleted every offset at which this log has a record.
+    fn is_deleted_by(&self, other: &LogReport) -> bool {
+        other.last_epoch.0 < 0 && self.last_epoch.0 >= 0 && self.log_end <= other.log_end
+    }
+
     fn extends(&self, other: &LogReport) -> bool {
         self.log_end > other.log_end && (other.last_epoch.0 < 0 || self.last_epoch == other.last_epoch)
     }
@@ -150,7 +155,11 @@ fn choose(
     has_trusted: bool,
 ) -> Option<(NodeId, LogReport)> {
     let rank = |&(node, log): &(NodeId, LogReport)| {
-        Reverse((log.position(), log.is_writable, state.isr.contains(&node), state.is_eligible(node)))
+        // An emptied log has no last epoch, and would otherwise lose to a replica that missed the deletion.
+        let mut eligible = logs.iter().filter(|(other, _)| state.is_eligible(*other));
+        let is_obsolete = !state.is_eligible(node) && eligible.any(|(_, other)| log.is_deleted_by(other));
+        let in_isr = state.isr.contains(&node);
+        (is_obsolete, Reverse((log.position(), log.is_writable, in_isr, state.is_eligible(node))))
     };
     let candidate = logs.iter().copied().filter(|(node, _)| is_candidate(state, *node)).min_by_key(rank);
     if has_trusted {
