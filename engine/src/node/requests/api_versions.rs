@@ -7,14 +7,16 @@ use wire::ErrorCode;
 use wire::api_versions::{ANY_NODE, FinalizedFeatureKey, Request, Response, SupportedFeatureKey};
 
 use super::call::{ApiCall, RequestError};
-use super::served::SUPPORTED_APIS;
+use super::served::{advertised_keys, fixed_features};
 use crate::io::Runtime;
 use crate::metadata::{Image, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
+use crate::telemetry::ClientSoftware;
 
 pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
+    let keys = advertised_keys(call.core.catalog().image());
     if !call.header.is_served() {
         // The body cannot be decoded, because its version is unknown.
-        call.respond_with_version(0, &Response::advertised(ErrorCode::UnsupportedVersion, SUPPORTED_APIS));
+        call.respond_with_version(0, &Response::advertised(ErrorCode::UnsupportedVersion, &keys));
         return Ok(());
     }
     let version = call.version();
@@ -25,16 +27,20 @@ pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestE
         Some(ErrorCode::InvalidRequest)
     };
     // As in Kafka, these error responses list no API keys.
-    let keys = if error.is_some() { &[] } else { SUPPORTED_APIS };
+    let keys = if error.is_some() { &[] } else { keys.as_slice() };
     let mut response = Response::advertised(error.unwrap_or_default(), keys);
     if error.is_none() {
         add_features(call.core.catalog().image(), &mut response);
+    }
+    if !request.client_software_name.is_empty() && !call.core.catalog().image().client_metrics().is_empty() {
+        let software = ClientSoftware::new(&request.client_software_name, &request.client_software_version);
+        call.session.software = Some(software.into());
     }
     call.respond(&response);
     Ok(())
 }
 
-/// Advertises `transaction.version`. From level 2, producers expect an epoch bump at the end of each transaction.
+/// Advertises the feature levels. From `transaction.version` 2, producers expect an epoch bump after each transaction.
 fn add_features(image: &Image, response: &mut Response<'_>) {
     let name = Cow::Borrowed(TRANSACTION_VERSION);
     let max_version = TRANSACTION_VERSION_MAX as i16;
@@ -45,6 +51,13 @@ fn add_features(image: &Image, response: &mut Response<'_>) {
     if level > 0 {
         let feature = FinalizedFeatureKey { name, max_version_level: level, min_version_level: level };
         response.finalized_features = vec![feature];
+    }
+    for &(name, level) in fixed_features(image) {
+        let supported = SupportedFeatureKey { name: name.into(), min_version: level, max_version: level };
+        let finalized =
+            FinalizedFeatureKey { name: name.into(), max_version_level: level, min_version_level: level };
+        response.supported_features.push(supported);
+        response.finalized_features.push(finalized);
     }
 }
 

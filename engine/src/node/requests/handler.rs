@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use wire::{ApiKey, DecodeError, Reader, RequestHeader};
@@ -10,17 +11,20 @@ use super::affinity::ConnectionAffinity;
 use super::call::{ApiCall, ConnectionState, RequestError};
 use super::{
     add_offsets_to_txn, add_partitions_to_txn, add_raft_voter, alter_client_quotas, alter_configs,
-    alter_partition_reassignments, alter_replica_log_dirs, alter_user_scram_credentials, api_versions,
-    auth_gate, consumer_group_describe, consumer_group_heartbeat, create_acls, create_delegation_token,
-    create_partitions, create_topics, delete_acls, delete_groups, delete_records, delete_topics,
-    describe_acls, describe_client_quotas, describe_cluster, describe_configs, describe_delegation_token,
-    describe_groups, describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions,
+    alter_partition_reassignments, alter_replica_log_dirs, alter_share_group_offsets,
+    alter_user_scram_credentials, api_versions, auth_gate, consumer_group_describe, consumer_group_heartbeat,
+    create_acls, create_delegation_token, create_partitions, create_topics, delete_acls, delete_groups,
+    delete_records, delete_share_group_offsets, delete_topics, describe_acls, describe_client_quotas,
+    describe_cluster, describe_configs, describe_delegation_token, describe_groups, describe_log_dirs,
+    describe_producers, describe_quorum, describe_share_group_offsets, describe_topic_partitions,
     describe_transactions, describe_user_scram_credentials, elect_leaders, end_txn, expire_delegation_token,
     fetch, find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group, leave_group,
     list_config_resources, list_groups, list_offsets, list_partition_reassignments, list_transactions,
     metadata, offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch, produce,
-    produce_oversized, remove_raft_voter, renew_delegation_token, sasl_authenticate, sasl_handshake,
-    sync_group, throttle, txn_offset_commit, unregister_broker, update_features, write_txn_markers,
+    produce_oversized, remove_raft_voter, renew_delegation_token, sasl_authenticate, sasl_handshake, served,
+    share_acknowledge, share_fetch, share_group_describe, share_group_heartbeat, streams_group_describe,
+    streams_group_heartbeat, sync_group, telemetry, throttle, txn_offset_commit, unregister_broker,
+    unregister_controller, update_features, write_txn_markers,
 };
 use crate::base::CoreId;
 use crate::io::Runtime;
@@ -36,6 +40,7 @@ use crate::node::limits::SMALL_REQUEST_BYTES_MAX;
 use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::node::measure::counters::CloseReason;
 use crate::security::{ClientIdentity, Login, Quota};
+use crate::telemetry::ClientSoftware;
 
 /// Serves the connections of one core.
 pub struct RequestHandler<R: Runtime> {
@@ -50,7 +55,10 @@ impl<R: Runtime> Clone for RequestHandler<R> {
 
 /// Returns whether the response to this API can be delayed until other clients act.
 fn waits_for_others(key: ApiKey) -> bool {
-    matches!(key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
+    matches!(
+        key,
+        ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ShareFetch | ApiKey::ShareAcknowledge
+    )
 }
 
 impl<R: Runtime> RequestHandler<R> {
@@ -105,6 +113,9 @@ impl<R: Runtime> RequestHandler<R> {
                 fetch::FastPathOutcome::Pending(pending) => fetch = Some(pending),
             }
         }
+        if fetch.is_none() && !served::is_enabled(core.catalog().image(), call.header.api_key) {
+            return Err(DecodeError::ApiKey(call.header.api_key.code()).into());
+        }
         let large = frame.len() > SMALL_REQUEST_BYTES_MAX && !waits_for_others(call.header.api_key);
         // Apart from Produce, handlers that can wait are boxed, so that their state does not enlarge every
         // connection's future.
@@ -114,6 +125,8 @@ impl<R: Runtime> RequestHandler<R> {
                 ApiKey::Fetch => {
                     fetch::serve(call, fetch.expect("the fast path returned a pending fetch")).await
                 }
+                ApiKey::ShareFetch => Box::pin(share_fetch::serve(call)).await,
+                ApiKey::ShareAcknowledge => Box::pin(share_acknowledge::serve(call)).await,
                 ApiKey::ListOffsets => list_offsets::serve(call).await,
                 ApiKey::Metadata => metadata::serve(call).await,
                 ApiKey::OffsetCommit => offset_commit::serve(call).await,
@@ -127,6 +140,13 @@ impl<R: Runtime> RequestHandler<R> {
                 ApiKey::ListGroups => list_groups::serve(call).await,
                 ApiKey::ConsumerGroupHeartbeat => consumer_group_heartbeat::serve(call).await,
                 ApiKey::ConsumerGroupDescribe => consumer_group_describe::serve(call).await,
+                ApiKey::ShareGroupHeartbeat => Box::pin(share_group_heartbeat::serve(call)).await,
+                ApiKey::ShareGroupDescribe => Box::pin(share_group_describe::serve(call)).await,
+                ApiKey::DescribeShareGroupOffsets => {
+                    Box::pin(describe_share_group_offsets::serve(call)).await
+                }
+                ApiKey::AlterShareGroupOffsets => Box::pin(alter_share_group_offsets::serve(call)).await,
+                ApiKey::DeleteShareGroupOffsets => Box::pin(delete_share_group_offsets::serve(call)).await,
                 ApiKey::ApiVersions => api_versions::serve(call),
                 ApiKey::SaslHandshake => sasl_handshake::serve(call).await,
                 ApiKey::SaslAuthenticate => sasl_authenticate::serve(call).await,
@@ -167,6 +187,11 @@ impl<R: Runtime> RequestHandler<R> {
                 ApiKey::DescribeProducers => describe_producers::serve(call).await,
                 ApiKey::UpdateFeatures => update_features::serve(call).await,
                 ApiKey::UnregisterBroker => unregister_broker::serve(call).await,
+                ApiKey::StreamsGroupHeartbeat => Box::pin(streams_group_heartbeat::serve(call)).await,
+                ApiKey::StreamsGroupDescribe => Box::pin(streams_group_describe::serve(call)).await,
+                ApiKey::UnregisterController => Box::pin(unregister_controller::serve(call)).await,
+                ApiKey::GetTelemetrySubscriptions => Box::pin(telemetry::get_subscriptions(call)).await,
+                ApiKey::PushTelemetry => Box::pin(telemetry::push(call)).await,
                 ApiKey::DescribeTransactions => describe_transactions::serve(call).await,
                 ApiKey::ListTransactions => list_transactions::serve(call).await,
                 ApiKey::ListConfigResources => list_config_resources::serve(call),
@@ -195,7 +220,7 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
     }
 
     fn open(&self, client: Client) -> ConnectionState<R> {
-        let Client { peer, listener, migrated_at, identity } = client;
+        let Client { peer, listener, migrated_at, identity, software } = client;
         let node = &self.core.node;
         let uses_sasl = node.settings.security.listeners[listener].protocol.has_logins();
         // On a SASL listener, a TLS certificate does not establish the client's identity.
@@ -211,8 +236,10 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
                 identity.map_or_else(|| ClientIdentity::anonymous(peer.ip()), |identity| identity.caller),
             ),
             login: uses_sasl.then(|| Box::new(login.unwrap_or_default())),
+            software,
             throttle: throttle::Throttle::default(),
             fetch: FetchScratch::default(),
+            share: Default::default(),
         }
     }
 
@@ -220,6 +247,10 @@ impl<R: Runtime> Service<R> for RequestHandler<R> {
         let mechanism = session.login.as_ref().and_then(|login| login.mechanism());
         let has_identity = session.login.is_none() || mechanism.is_some();
         has_identity.then(|| AuthenticatedClient { caller: (*session.caller).clone(), mechanism })
+    }
+
+    fn software(&self, session: &ConnectionState<R>) -> Option<Arc<ClientSoftware>> {
+        session.software.clone()
     }
 
     fn is_unauthenticated(&self, session: &ConnectionState<R>) -> bool {

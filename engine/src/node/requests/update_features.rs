@@ -1,10 +1,11 @@
-//! UpdateFeatures (57): sets `transaction.version` (KIP-584, KIP-890) or `ringlog.metadata.version`. Other features
-//! are rejected with the error that Kafka uses for an unknown feature.
+//! UpdateFeatures (57): sets `transaction.version` (KIP-584, KIP-890) or `ringlog.metadata.version`. A change to any
+//! other feature is rejected with the error that Kafka uses for an unknown feature.
 
 use wire::ErrorCode;
 use wire::update_features::{FeatureResult, FeatureUpdate, Request, Response};
 
 use super::call::{ApiCall, RequestError};
+use super::served::fixed_features;
 use crate::controller::{METADATA_VERSION_MAX, metadata_version, upgrade_record};
 use crate::io::Runtime;
 use crate::metadata::{
@@ -96,8 +97,11 @@ fn check(image: &Image, update: &FeatureUpdate<'_>, version: i16) -> Result<(), 
         }
         return Ok(());
     }
+    if let Some(&(_, fixed)) = fixed_features(image).iter().find(|(feature, _)| *feature == name) {
+        return if level == fixed { Ok(()) } else { invalid(format!("the only supported level is {fixed}")) };
+    }
     if name != TRANSACTION_VERSION {
-        return invalid(format!("the supported features are {TRANSACTION_VERSION} and {METADATA_VERSION}"));
+        return invalid(format!("the adjustable features are {TRANSACTION_VERSION} and {METADATA_VERSION}"));
     }
     if !(0..=TRANSACTION_VERSION_MAX as i16).contains(&level) {
         return invalid(format!("the supported levels are 0 to {TRANSACTION_VERSION_MAX}"));

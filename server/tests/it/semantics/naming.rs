@@ -3,6 +3,7 @@
 use uuid::Uuid;
 use wire::{
     ErrorCode, List, Message, Reader, Records, api_versions, fetch, find_coordinator, metadata, produce,
+    update_features,
 };
 
 use crate::harness::{Broker, Client, Want, batch};
@@ -30,9 +31,23 @@ fn no_feature_is_advertised_by_accident() {
         // Clients take transaction.version for the promise that EndTxn raises epochs (KIP-890), which holds.
         let features: Vec<(&str, i16)> =
             response.finalized_features.iter().map(|f| (f.name.as_ref(), f.max_version_level)).collect();
-        assert_eq!(features, [("transaction.version", 2)]);
+        assert_eq!(features, [("transaction.version", 2), ("share.version", 2), ("streams.version", 1)]);
         let supported: Vec<&str> = response.supported_features.iter().map(|f| f.name.as_ref()).collect();
-        assert_eq!(supported, ["transaction.version"]);
+        assert_eq!(supported, ["transaction.version", "share.version", "streams.version"]);
+    }
+    for (max_version_level, expected) in [(2, ErrorCode::None), (0, ErrorCode::InvalidUpdateVersion)] {
+        let update = update_features::FeatureUpdate {
+            feature: "share.version",
+            max_version_level,
+            upgrade_type: 2,
+            ..Default::default()
+        };
+        let body =
+            client.call(2, &update_features::Request { feature_updates: vec![update], ..Default::default() });
+        assert_eq!(
+            update_features::Response::decode(2, &mut Reader::new(&body)).unwrap().error_code,
+            expected
+        );
     }
 }
 
