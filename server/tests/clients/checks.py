@@ -41,9 +41,12 @@ CHECKS = {
     "chaos": ["chaos/chaos.py", "{binary}", "{scratch}", "{built}"],
     "java": cells("--client", "java-newest"),
     "streams": cells("--client", "kafka-tools", "--scenario", "streams", "--scenario", "streams-changelog"),
+    "streams-groups": ["group_types/failover.py", "{binary}", "{scratch}", "{built}", "streams"],
+    "share-groups": ["group_types/failover.py", "{binary}", "{scratch}", "{built}", "share"],
+    "group-tools": ["group_types/transcript.py", "{binary}", "{scratch}", "{built}"],
     "franz-go": cells("--client", "franz-go"),
     "librdkafka": cells("--client", "confluent-kafka"),
-    "security-brief": secured("every_key", "permissions", "logins", "goodbye"),
+    "security-brief": secured("every_key", "permissions", "logins", "goodbye", "group_protocols"),
     "shards": ["shards.py", "{binary}", "{scratch}"],
     "kcat": ["check_kcat.py"],
     "confluent": ["check_confluent.py"],
@@ -60,7 +63,7 @@ CHECKS = {
     "rules": ["chaos/check_rules.py"],
 }
 SETS = {
-    "change": ("rules", "chaos", "java", "streams", "franz-go", "librdkafka", "kcat", "confluent", "security-brief"),
+    "change": ("rules", "chaos", "java", "streams", "share-groups", "group-tools", "franz-go", "librdkafka", "kcat", "confluent", "security-brief"),
     # The matrix and `security` hold their parts that have names of their own. `shards` must run alone.
     "all": tuple(name for name in CHECKS if name not in ("java", "streams", "franz-go", "librdkafka", "security-brief", "shards")),
 }

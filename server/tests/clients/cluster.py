@@ -2,12 +2,15 @@
 
 import json
 import os
+import struct
 import subprocess
 import time
 
+import raw
 from broker import Broker, free_port
 
 COUNT = 3
+FIND_COORDINATOR = 10
 SECRET = "what-the-three-brokers-of-one-run-know"
 
 
@@ -55,6 +58,14 @@ class Cluster:
         done = subprocess.run(listed, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
         found = json.loads(done.stdout)["transactions"] if done.returncode == 0 else []
         return next((one["coordinator"] for one in found if one["transactional_id"].startswith(transactional_id)), None)
+
+    def group_coordinator(self, group):
+        """The node ID from a FindCoordinator v0 response."""
+        with raw.connect(self.brokers[1].address, timeout=60) as peer:
+            peer.sendall(raw.request(FIND_COORDINATOR, 0, raw.string(group)))
+            _, error, node = struct.unpack_from(">ihi", raw.answer(peer))
+        assert error == 0, f"FindCoordinator failed with error {error}"
+        return node
 
     def kill(self, *nodes):
         """SIGKILL for these, or for all."""

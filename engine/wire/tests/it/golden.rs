@@ -96,7 +96,9 @@ fn again(golden: &Golden) -> Vec<u8> {
 }
 
 /// Keys whose newest version no recorded client sent: the oracle crate alone vouches for them.
-const ORACLE_ALONE: [ApiKey; 38] = [
+const ORACLE_ALONE: [ApiKey; 40] = [
+    ApiKey::GetTelemetrySubscriptions,
+    ApiKey::PushTelemetry,
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
     ApiKey::AddRaftVoter,
@@ -171,7 +173,9 @@ fn every_served_key_is_served_in_the_versions_of_kafka_4_4() {
     let mut r = Reader::new(&frame);
     ResponseHeader::decode(ApiKey::ApiVersions, 5, &mut r).expect("a header");
     let kafka = wire::api_versions::Response::decode(5, &mut r).expect("a body");
-    for key in ApiKey::ALL {
+    // Kafka lists these only with a metrics plug-in.
+    let telemetry = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
+    for key in ApiKey::ALL.iter().filter(|key| !telemetry.contains(key)) {
         let ours = wire::api_versions::ApiVersion::of(*key);
         assert!(kafka.api_keys.contains(&ours), "{key:?}: {ours:?}");
     }

@@ -14,7 +14,7 @@ const CASES: u32 = 24;
 
 /// Versions that are served but unknown to the oracle; golden frames stand in for them, and for
 /// DescribeLogDirs kafka-python in `server/tests/clients/admin.py`.
-const BEYOND_THE_ORACLE: [(ApiKey, i16); 9] = [
+const BEYOND_THE_ORACLE: [(ApiKey, i16); 17] = [
     (ApiKey::ListOffsets, 11),
     (ApiKey::OffsetCommit, 10),
     (ApiKey::OffsetFetch, 10),
@@ -24,7 +24,19 @@ const BEYOND_THE_ORACLE: [(ApiKey, i16); 9] = [
     (ApiKey::DescribeLogDirs, 5),
     (ApiKey::DeleteGroups, 3),
     (ApiKey::AddRaftVoter, 1),
+    (ApiKey::ShareFetch, 2),
+    (ApiKey::ShareAcknowledge, 2),
+    (ApiKey::StreamsGroupHeartbeat, 0),
+    (ApiKey::StreamsGroupHeartbeat, 1),
+    (ApiKey::StreamsGroupDescribe, 0),
+    (ApiKey::StreamsGroupDescribe, 1),
+    (ApiKey::DescribeShareGroupOffsets, 1),
+    (ApiKey::UnregisterController, 0),
 ];
+
+fn keys_of_the_oracle() -> impl Iterator<Item = &'static ApiKey> {
+    ApiKey::ALL.iter().filter(|key| !BEYOND_THE_ORACLE.contains(&(**key, key.served().min)))
+}
 
 fn with_entropy(test: impl Fn(&[u8])) {
     let config = Config { cases: CASES, failure_persistence: None, ..Config::default() };
@@ -40,6 +52,7 @@ fn with_entropy(test: impl Fn(&[u8])) {
 }
 
 macro_rules! agree {
+    ($ours:ty, (), $seen:expr) => {};
     ($ours:ty, $theirs:ty, $seen:expr) => {{
         const KEY: ApiKey = <$ours as Message>::KEY;
         for version in KEY.served().versions() {
@@ -100,7 +113,7 @@ fn the_comparison_sees_a_wrong_name_and_a_wrong_value() {
 
 #[test]
 fn request_headers_agree_with_the_oracle() {
-    for key in ApiKey::ALL {
+    for key in keys_of_the_oracle() {
         for api_version in key.served().versions() {
             for client_id in [None, Some(""), Some("päivää")] {
                 let name = client_id.map(Into::into);
@@ -128,7 +141,7 @@ fn request_headers_agree_with_the_oracle() {
 
 #[test]
 fn response_headers_agree_with_the_oracle() {
-    for key in ApiKey::ALL {
+    for key in keys_of_the_oracle() {
         for version in key.served().versions() {
             let ours = ResponseHeader { correlation_id: i32::MAX };
             let mut w = Writer::new();

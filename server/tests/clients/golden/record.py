@@ -20,7 +20,10 @@ NAMES = {
     22: "init_producer_id", 23: "offset_for_leader_epoch", 24: "add_partitions_to_txn", 25: "add_offsets_to_txn",
     26: "end_txn", 28: "txn_offset_commit", 32: "describe_configs", 33: "alter_configs", 37: "create_partitions",
     42: "delete_groups", 44: "incremental_alter_configs", 60: "describe_cluster", 68: "consumer_group_heartbeat",
-    69: "consumer_group_describe", 75: "describe_topic_partitions",
+    69: "consumer_group_describe", 75: "describe_topic_partitions", 76: "share_group_heartbeat",
+    77: "share_group_describe", 78: "share_fetch", 79: "share_acknowledge", 88: "streams_group_heartbeat",
+    89: "streams_group_describe", 90: "describe_share_group_offsets", 91: "alter_share_group_offsets",
+    92: "delete_share_group_offsets", 94: "unregister_controller",
 }  # fmt: skip
 # Newest version to let through, by API key.
 SERVED = {0: 13, 1: 17, 2: 10, 3: 12, 18: 4, 60: 1} if "clamp" in sys.argv[4:] else {}

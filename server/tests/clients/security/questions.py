@@ -10,6 +10,7 @@ import typing
 import raw
 import sasl
 from administrator import acl, acl_filter, is_ok, new_topics, quota, until, values
+from group_members import ACCEPT, await_assignment, share_join, share_request, streams_join
 
 TOPICS = ("t-is", "t-not", "hidden", "hidden-not")
 GROUPS = ("g-is", "g-not", "hidden", "hidden-not")
@@ -224,6 +225,7 @@ def cluster(world):
     yield Question("DescribeQuorum", (1,), dict(Topics=[dict(TopicName="__cluster_metadata", Partitions=[{}])]))
     yield Question("UpdateFeatures", (1, 2), dict(FeatureUpdates=[dict(Feature="nothing", MaxVersionLevel=1)], ValidateOnly=True))
     yield Question("UnregisterBroker", (0,), dict(BrokerId=7))
+    yield Question("UnregisterController", (0,), dict(ControllerId=7))
     voter = dict(ClusterId="another", VoterId=7, VoterDirectoryId=world.id("directory"))
     yield Question("AddRaftVoter", (0,), voter | WAIT)
     yield Question("RemoveRaftVoter", (0,), voter)
@@ -325,4 +327,56 @@ def other_changes(world):
     )
 
 
-ALL = (listings, topics, settings, groups, transactions, cluster, changes_of_topics, other_changes)
+def share_groups(world):
+    def create(_):
+        for group, topic in (("g-share", "t-is"), ("g-share-on-other", "hidden")):
+            await_assignment(world.admin, "ShareGroupHeartbeat", share_join(group, topic))
+        world.admin.insist("AlterShareGroupOffsets", 0, **alter("g-share-empty", TOPICS[::2]))
+
+    def alter(group, names):
+        return dict(GroupId=group, Topics=named(names, "TopicName", Partitions=[{}]))
+
+    def fill(names):
+        for own in names:
+            world.admin.insist("AlterShareGroupOffsets", 0, **alter(f"g-share-{own}", ["t-is"]))
+
+    def has_offsets(own):
+        return values(world.admin.ask("DescribeShareGroupOffsets", 0, Groups=[dict(GroupId=f"g-share-{own}", Topics=None)]), "TopicName")
+
+    def session(epoch, *acknowledgements, **more):
+        return lambda own: share_request("g-share", own, epoch, map(world.id, TOPICS[::2]), acknowledgements) | more
+
+    yield Question("ShareGroupDescribe", (1,), dict(GroupIds=GROUPS), prepare=create)
+    for group in ("g-share", "g-share-on-other"):
+        yield Question("ShareGroupDescribe", (1,), dict(GroupIds=[group], IncludeAuthorizedOperations=True), group)
+    for topic in TOPICS:
+        yield Question("ShareGroupHeartbeat", (1,), dict(share_join("g-share", topic), MemberId="stranger", MemberEpoch=1), topic)
+    yield Question("ShareFetch", (2,), session(0, MaxRecords=1, BatchSize=1))
+    yield Question("ShareAcknowledge", (2,), session(1, (0, 0, ACCEPT)))
+    for about, wanted in (("all topics", None), ("", named(TOPICS, "TopicName", Partitions=[0]))):
+        yield Question("DescribeShareGroupOffsets", (1,), dict(Groups=[dict(GroupId="g-share-empty", Topics=wanted)]), about)
+    yield Question("AlterShareGroupOffsets", (0,), lambda own: alter(f"g-share-{own}", TOPICS), has_changed=has_offsets)
+    yield Question(
+        "DeleteShareGroupOffsets",
+        (0,),
+        lambda own: dict(GroupId=f"g-share-{own}", Topics=named(TOPICS, "TopicName")),
+        prepare=fill,
+        has_changed=lambda own: not has_offsets(own),
+    )
+
+
+def streams_groups(world):
+    def create(_):
+        for group, topic in (("g-streams", "t-is"), ("g-streams-on-other", "hidden")):
+            await_assignment(world.admin, "StreamsGroupHeartbeat", streams_join(group, topic))
+
+    yield Question("StreamsGroupDescribe", (1,), dict(GroupIds=GROUPS), prepare=create)
+    for group in ("g-streams", "g-streams-on-other"):
+        yield Question("StreamsGroupDescribe", (1,), dict(GroupIds=[group], IncludeAuthorizedOperations=True), group)
+    yield Question("StreamsGroupHeartbeat", (1,), streams_join("g-streams-on-other", "hidden"), "hidden")
+    for topic in ("t-not", "hidden-not"):
+        join = streams_join("g-streams-waiting", "t-never", StateChangelogTopics=named([topic]))
+        yield Question("StreamsGroupHeartbeat", (1,), join, f"with the changelog {topic}")
+
+
+ALL = (listings, topics, settings, groups, transactions, cluster, changes_of_topics, other_changes, share_groups, streams_groups)

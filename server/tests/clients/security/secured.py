@@ -60,9 +60,9 @@ def common_settings(users):
         "listener.name.tls13.ssl.enabled.protocols": "TLSv1.3",
         **{f"listener.name.brief.{mechanism.lower()}.connections.max.reauth.ms": BRIEF_MS for mechanism in MECHANISMS},
         "group.initial.rebalance.delay.ms": 0,
+        "group.streams.initial.rebalance.delay.ms": 0,
         # The member of a group that the table asks about sends no heartbeats.
-        "group.consumer.session.timeout.ms": 1_800_000,
-        "group.consumer.max.session.timeout.ms": 1_800_000,
+        **{f"group.{kind}.{bound}session.timeout.ms": 1_800_000 for kind in ("consumer", "share", "streams") for bound in ("", "max.")},
     }
     of_mechanisms = {
         "plain.sasl.jaas.config": plain_users(users),
@@ -151,8 +151,9 @@ class Kafka(Secured):
             "controller.quorum.append.linger.ms": 1,
             "num.network.threads": 1,
             "transaction.state.log.min.isr": 1,
+            "share.coordinator.state.topic.min.isr": 1,
         }
-        for topic in ("offsets.topic", "transaction.state.log"):
+        for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic"):
             own |= {f"{topic}.replication.factor": 1, f"{topic}.num.partitions": 1}
         file = properties("kafka.properties", self.settings | own)
         allowed = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={self.settings['sasl.oauthbearer.jwks.endpoint.url']}"

@@ -11,6 +11,7 @@ sys.path[1:1] = [CLIENTS, os.path.join(CLIENTS, "matrix")]
 import delegation  # noqa: E402
 import edges  # noqa: E402
 import goodbye  # noqa: E402
+import group_protocols  # noqa: E402
 import kafka_tools  # noqa: E402
 import logins  # noqa: E402
 import matching  # noqa: E402
@@ -24,7 +25,7 @@ import throttling  # noqa: E402
 from places import SCRATCH  # noqa: E402
 from verdict import check  # noqa: E402
 
-TABLES = {table.__name__: table for table in (permissions, matching, edges, logins, delegation, throttling)}
+TABLES = {table.__name__: table for table in (permissions, matching, edges, logins, delegation, throttling, group_protocols)}
 CHECKS = {
     "every_key": permissions.every_key_is_asked,
     "mechanisms": mechanisms.every_client,

@@ -17,13 +17,15 @@ TELLING = set(
     "TopicId Records BaseOffset HighWatermark Offset EndOffset LowWatermark CommittedOffset ProducerId NodeId LeaderId NumPartitions "
     "Configs Brokers LogDir GroupState TransactionState Hmac ApiKeys Nodes CurrentVoters".split()
 )
-UNSEEN = {"SupportedFeatures", "FinalizedFeatures", "Observers", "ActiveProducers"}
+UNSEEN = {"SupportedFeatures", "FinalizedFeatures", "Observers", "ActiveProducers", "CurrentLeader"}
 NAMED = {"Operation": OPERATIONS, "PatternType": PATTERNS, "PermissionType": PERMISSIONS}
+# Codes that kafka-python cannot name.
+NEWER_ERRORS = {130: "STREAMS_INVALID_TOPOLOGY", 136: "CONTROLLER_ID_NOT_REGISTERED"}
 NOT_ASKED = -(2**31)
 
 
 def error(code):
-    return "ok" if code == 0 else for_code(code).message
+    return "ok" if code == 0 else NEWER_ERRORS.get(code) or for_code(code).message
 
 
 def words(answer):

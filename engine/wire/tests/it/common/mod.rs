@@ -6,7 +6,7 @@
 pub mod spoil;
 pub mod tree;
 
-/// Calls `$run!(Ours, Theirs, extra…)` for every message that is served.
+/// Calls `$run!(Ours, Theirs, extra…)` for every message that is served. `Theirs` is `()` if the oracle lacks it.
 macro_rules! for_each_message {
     ($run:ident $(, $extra:expr)*) => {
         $run!(wire::produce::Request, kafka_protocol::messages::ProduceRequest $(, $extra)*);
@@ -143,6 +143,30 @@ macro_rules! for_each_message {
         $run!(wire::txn_offset_commit::Response, kafka_protocol::messages::TxnOffsetCommitResponse $(, $extra)*);
         $run!(wire::list_transactions::Request, kafka_protocol::messages::ListTransactionsRequest $(, $extra)*);
         $run!(wire::list_transactions::Response, kafka_protocol::messages::ListTransactionsResponse $(, $extra)*);
+        $run!(wire::get_telemetry_subscriptions::Request, kafka_protocol::messages::GetTelemetrySubscriptionsRequest $(, $extra)*);
+        $run!(wire::get_telemetry_subscriptions::Response, kafka_protocol::messages::GetTelemetrySubscriptionsResponse $(, $extra)*);
+        $run!(wire::push_telemetry::Request, kafka_protocol::messages::PushTelemetryRequest $(, $extra)*);
+        $run!(wire::push_telemetry::Response, kafka_protocol::messages::PushTelemetryResponse $(, $extra)*);
+        $run!(wire::share_group_heartbeat::Request, kafka_protocol::messages::ShareGroupHeartbeatRequest $(, $extra)*);
+        $run!(wire::share_group_heartbeat::Response, kafka_protocol::messages::ShareGroupHeartbeatResponse $(, $extra)*);
+        $run!(wire::share_group_describe::Request, kafka_protocol::messages::ShareGroupDescribeRequest $(, $extra)*);
+        $run!(wire::share_group_describe::Response, kafka_protocol::messages::ShareGroupDescribeResponse $(, $extra)*);
+        $run!(wire::share_fetch::Request, kafka_protocol::messages::ShareFetchRequest $(, $extra)*);
+        $run!(wire::share_fetch::Response, kafka_protocol::messages::ShareFetchResponse $(, $extra)*);
+        $run!(wire::share_acknowledge::Request, kafka_protocol::messages::ShareAcknowledgeRequest $(, $extra)*);
+        $run!(wire::share_acknowledge::Response, kafka_protocol::messages::ShareAcknowledgeResponse $(, $extra)*);
+        $run!(wire::streams_group_heartbeat::Request, () $(, $extra)*);
+        $run!(wire::streams_group_heartbeat::Response, () $(, $extra)*);
+        $run!(wire::streams_group_describe::Request, () $(, $extra)*);
+        $run!(wire::streams_group_describe::Response, () $(, $extra)*);
+        $run!(wire::describe_share_group_offsets::Request, kafka_protocol::messages::DescribeShareGroupOffsetsRequest $(, $extra)*);
+        $run!(wire::describe_share_group_offsets::Response, kafka_protocol::messages::DescribeShareGroupOffsetsResponse $(, $extra)*);
+        $run!(wire::alter_share_group_offsets::Request, kafka_protocol::messages::AlterShareGroupOffsetsRequest $(, $extra)*);
+        $run!(wire::alter_share_group_offsets::Response, kafka_protocol::messages::AlterShareGroupOffsetsResponse $(, $extra)*);
+        $run!(wire::delete_share_group_offsets::Request, kafka_protocol::messages::DeleteShareGroupOffsetsRequest $(, $extra)*);
+        $run!(wire::delete_share_group_offsets::Response, kafka_protocol::messages::DeleteShareGroupOffsetsResponse $(, $extra)*);
+        $run!(wire::unregister_controller::Request, () $(, $extra)*);
+        $run!(wire::unregister_controller::Response, () $(, $extra)*);
     };
 }
 pub(crate) use for_each_message;

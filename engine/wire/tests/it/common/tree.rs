@@ -27,7 +27,11 @@ const NOT_SERVED: [&str; 7] = [
 
 /// Fields of versions that the oracle does not know, each with where it stands: at their defaults in the
 /// versions that it knows.
-const BEYOND_THE_ORACLE: [(&str, &str); 7] = [
+const BEYOND_THE_ORACLE: [(&str, &str); 11] = [
+    ("", "share_acquire_mode"),
+    ("", "is_renew_ack"),
+    ("", "acquisition_lock_timeout_ms"),
+    (".groups[].topics[].partitions[]", "lag"),
     ("", "cluster_id"),
     ("", "node_id"),
     ("", "ack_when_committed"),
@@ -74,6 +78,10 @@ impl Tree {
                 theirs.iter().find_map(|(name, value)| match ours.get(name) {
                     Some(ours) => ours.differs(&format!("{path}.{name}"), value),
                     None if NOT_SERVED.contains(&name.as_str()) => None,
+                    // Only ShareFetch version 0 has this field, but Fetch must keep its own.
+                    None if name == "partition_max_bytes" && ours.contains_key("acknowledgement_batches") => {
+                        None
+                    }
                     None => Some(format!("{path}.{name} is missing in ours")),
                 })
             }
