@@ -99,6 +99,7 @@ impl<R: Runtime> Core<R> {
         self.context.set_catalog(new);
         self.replicas.forward_queued_rejections();
         self.reconcile_coordinators();
+        self.share.reconcile();
         self.context.metadata_applied.notify();
     }
 

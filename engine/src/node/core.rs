@@ -13,6 +13,7 @@ use super::connection::piece::RecordBytes;
 use super::context::CoreContext;
 use super::controller::state::ClusterController;
 use super::coordinators::state::{CoordinatorRuntime, TaskSpawner};
+use super::dead_letters::writer::DeadLetterWriter;
 use super::fetch::state::FetchPlanner;
 use super::follower::state::Follower;
 use super::groups::run::Groups;
@@ -30,6 +31,8 @@ use super::quorum::publisher::MetadataPublisher;
 use super::quorum::state::MetadataQuorum;
 use super::repair::state::ReplicaRepair;
 use super::replicas::state::ReplicaManager;
+use super::share::state::ShareLeader;
+use super::share_state::client::ShareStateClient;
 use super::start::core_args::{ApplySettings, CoreArgs};
 use super::start::setup::Setup;
 use super::status::StatusExchange;
@@ -80,6 +83,9 @@ pub struct Core<R: Runtime> {
     pub(super) group_coordinators: Rc<CoordinatorRuntime<R, group::Coordinator>>,
     /// The consumer groups that this core coordinates.
     pub groups: Rc<Groups<R>>,
+    pub(super) share_state: Rc<ShareStateClient<R>>,
+    pub(super) dead_letters: Rc<DeadLetterWriter<R>>,
+    pub(super) share: Rc<ShareLeader<R>>,
     pub(super) markers: Rc<MarkerWriter<R>>,
     pub(super) txn_coordinators: Rc<CoordinatorRuntime<R, txn::TxnCoordinator>>,
     pub(super) transactions: Rc<Transactions<R>>,
@@ -148,6 +154,10 @@ impl<R: Runtime> Core<R> {
         let no_tasks: TaskSpawner<group::Coordinator> = Rc::new(|_, task| match task {});
         let group_coordinators = CoordinatorRuntime::new(&context, &shard, &replicas, &repair, &no_tasks);
         let groups = Groups::new(&context, &shard, &peers, &group_coordinators);
+        let share_state = ShareStateClient::new(&context, &peers, &group_coordinators);
+        let dead_letters = DeadLetterWriter::new(&context, &shard, &peers, &metadata, &replicas);
+        let share =
+            ShareLeader::new(&context, &shard, &purgatory, &replicas, &fetch, &share_state, &dead_letters);
         let markers = MarkerWriter::new(&context, &shard, &peers, &groups);
         let txn_coordinators =
             CoordinatorRuntime::new(&context, &shard, &replicas, &repair, &markers.spawner());
@@ -178,6 +188,9 @@ impl<R: Runtime> Core<R> {
             fetch,
             group_coordinators,
             groups,
+            share_state,
+            dead_letters,
+            share,
             markers,
             txn_coordinators,
             transactions,

@@ -73,3 +73,19 @@ pub const TOPIC_SERIES_MAX: usize = 2000;
 
 /// The most partitions listed on the metrics page.
 pub const PARTITION_SERIES_MAX: usize = 5000;
+
+/// The most partitions in one share session. A fetch that adds more gets SHARE_SESSION_LIMIT_REACHED.
+pub const SHARE_SESSION_PARTITIONS_MAX: usize = 10_000;
+
+/// The most share partitions, which are pairs of a group and a partition, that one core holds in memory.
+pub const SHARE_PARTITIONS_PER_CORE_MAX: usize = 20_000;
+
+/// The longest member ID in a share session, in bytes. Clients use 22.
+pub const SHARE_MEMBER_ID_BYTES_MAX: usize = 255;
+
+/// How long a share request waits for the group coordinator to load or store state.
+pub const SHARE_STATE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The most record bytes in a ShareFetch response, unless its first batch is larger. Memory is reserved before the
+/// size of the acquired records is known, and this keeps a few members from reserving all of it.
+pub const SHARE_FETCH_BYTES_MAX: usize = 8 * 1024 * 1024;

@@ -23,6 +23,9 @@
 //! | `fetch` | `FetchPlanner` | the byte budget and the reads of a fetch |
 //! | `coordinators` | `CoordinatorRuntime` | coordinator state machines on internal topic partitions |
 //! | `groups` | `Groups` | consumer groups |
+//! | `share_state` | `ShareStateClient` | routing share state to group coordinators |
+//! | `dead_letters` | `DeadLetterWriter` | the dead-letter topics of share groups |
+//! | `share` | `ShareLeader` | record locks and acknowledgements of share groups |
 //! | `transactions` | `MarkerWriter`, `Transactions` | transaction markers, routing and verification |
 //! | `liveness` | `BrokerLiveness`* | registration, fencing and disk health |
 //! | `controller` | `ClusterController`* | leader elections, reassignments and the voter set |
@@ -40,6 +43,7 @@
 //! | `commits`, `apply_image` | notifying components of journal commits and new metadata |
 //! | `quarantine` | returning a quarantined replica and its coordinator to service |
 //! | `audit_topic`, `sessions` | writing audit events; fetch session ids (KIP-227) |
+//! | `share_sessions` | the share sessions of the broker (KIP-932) |
 //! | `process`, `clients`, `last_write` | broker-wide state; authentication and quotas; idle detection |
 //! | `log_dirs`, `keep_replicas` | the log directories and their cores; keeping replicas where their files are |
 //! | `catalog`, `view` | topics with effective settings; the nodes advertised on a listener |
@@ -75,6 +79,7 @@ mod context;
 mod controller;
 mod coordinators;
 mod core;
+mod dead_letters;
 mod directory_status;
 mod dispatch;
 mod errors;
@@ -98,6 +103,9 @@ mod repair;
 mod replicas;
 mod requests;
 mod sessions;
+mod share;
+mod share_sessions;
+mod share_state;
 mod start;
 mod status;
 mod sync;
@@ -138,6 +146,7 @@ pub use quorum::error::ControlError;
 pub use replicas::counts::PartitionCounts;
 pub use replicas::state::ReplicaManager;
 pub use requests::handler::RequestHandler;
+pub use share_sessions::ShareSessions;
 pub use start::boot::{BootError, Booted};
 pub use start::core_args::{CoreArgs, CoreSeed};
 pub use start::lifecycle::{CoreError, open_core};

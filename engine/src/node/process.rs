@@ -12,9 +12,11 @@ use crate::node::clients::ClientSecurity;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::directory_status::DirectoryStatus;
 use crate::node::log_dirs::LogDirs;
+use crate::node::share_sessions::ShareSessions;
+use crate::telemetry::ClientTelemetry;
 
 /// The broker's identity and startup settings, shared by all cores. Only `slots`, `clients`, `is_unreachable`,
-/// `is_diverged`, `latest_move` and `directory_status` change at run time.
+/// `is_diverged`, `telemetry`, `latest_move`, `share_sessions` and `directory_status` change at run time.
 #[derive(Debug)]
 pub struct Node {
     /// The cluster's id.
@@ -49,6 +51,8 @@ pub struct Node {
     pub read_only: bool,
     /// Authentication and quota state.
     pub clients: Arc<ClientSecurity>,
+    /// The metrics that clients have pushed.
+    pub telemetry: Arc<ClientTelemetry>,
     /// Whether the data directory is still present and writable.
     pub directory_status: Arc<DirectoryStatus>,
     /// All log directories. The first is the data directory of the fields above, which holds the metadata.
@@ -57,6 +61,8 @@ pub struct Node {
     pub abandoned_moves: Vec<MoveIntent>,
     /// The ID of the latest move between log directories that this process has proposed, or 0.
     pub latest_move: AtomicU64,
+    /// The open share sessions.
+    pub share_sessions: ShareSessions,
 }
 
 impl Node {

@@ -188,6 +188,14 @@ impl LeaseGuard {
         self.bytes += bytes;
     }
 
+    /// Replaces a reservation with a charge of `bytes`, and offers the remainder to waiting fetches.
+    #[must_use]
+    pub fn settle(mut self, bytes: usize) -> LeaseGuard {
+        self.resize(bytes);
+        self.budget.freed.notify();
+        self
+    }
+
     /// Adjusts the charge to the bytes actually used.
     pub fn resize(&mut self, bytes: usize) {
         self.budget.set_held(self.budget.held.get() - self.bytes + bytes);

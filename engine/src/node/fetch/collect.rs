@@ -29,7 +29,7 @@ const CONCURRENT_READS_MAX: usize = 16;
 pub(crate) const STEP_BYTES: usize = 1024 * 1024;
 
 /// Slices with a smaller average size in bytes are copied, which is cheaper than sending many tiny slices.
-const SLICE_BYTES_MIN: usize = 2 * 1024;
+pub(super) const SLICE_BYTES_MIN: usize = 2 * 1024;
 
 /// Options for reading the partitions of one core for a fetch.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +59,7 @@ pub(crate) enum CollectedRecords<R: Runtime> {
 }
 
 /// An upper bound on the bytes that the slices pin. Each slice keeps its whole read buffer alive.
-fn pinned_bytes<C>(slices: &[Slice<C>]) -> usize {
+pub(super) fn pinned_bytes<C>(slices: &[Slice<C>]) -> usize {
     slices.len() * IO_BYTES_MAX
 }
 
@@ -103,7 +103,11 @@ impl<R: Runtime> FetchPlanner<R> {
 
     /// Makes an error retriable if another replica may have the records. Consumers stop or reset their offset if they
     /// receive the original error.
-    fn consumer_error(&self, request: &PartitionReadRequest, error: FetchError) -> FetchError {
+    pub(in crate::node) fn consumer_error(
+        &self,
+        request: &PartitionReadRequest,
+        error: FetchError,
+    ) -> FetchError {
         match error {
             FetchError::Quarantined(range) if self.repair.expects_repair(request.key, &range) => {
                 FetchError::Repairing(range)
@@ -214,7 +218,7 @@ impl<R: Runtime> FetchPlanner<R> {
         Ok(CollectedPartition { bounds, records: CollectedRecords::Copied(copies), aborted })
     }
 
-    async fn copy_slices(&self, slices: &[Slice<Chunk<R>>]) -> Vec<u8> {
+    pub(super) async fn copy_slices(&self, slices: &[Slice<Chunk<R>>]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(slices.iter().map(|slice| slice.len()).sum());
         for slice in slices {
             let work = self.context.begin_work();

@@ -139,13 +139,7 @@ impl<R: Runtime> FetchPlanner<R> {
         let Some(first_index) = first_index else { return (ResponseLeases { log, copies: None }, false) };
         let requested =
             self.bytes_max(request).min(usize::try_from(bytes_available(targets)).unwrap_or(usize::MAX));
-        let mut reservation = match self.copy_budget.try_reserve(requested) {
-            Some(reservation) => reservation,
-            None => {
-                self.context.counters.fetch_lease_waits.add(1);
-                self.copy_budget.reserve(requested).await
-            }
-        };
+        let mut reservation = self.reserve_copies(requested).await;
         let is_cold = |target: &FetchTarget| {
             target.core == self.context.id && !self.shard.reader().is_in_memory(target.key, target.from)
         };

@@ -9,11 +9,13 @@
 //! | `target` | the state of one partition during a fetch |
 //! | `plan` | the read order and the byte budget |
 //! | `execute` | waiting for data, reserving memory and reading in rounds |
+//! | `selective` | keeping, copying and lending the batches that a share fetch has acquired |
 
 pub(crate) mod collect;
 mod execute;
 pub(crate) mod plan;
 pub(crate) mod read;
+pub(crate) mod selective;
 pub(crate) mod state;
 pub(crate) mod target;
 pub(crate) mod types;

@@ -14,7 +14,7 @@ use crate::node::mailbox::message::CoreMessage;
 use crate::shard::{FetchError, LogBounds, MemoryRead};
 
 /// A handle to record bytes in a buffer that another core owns.
-type LentSlice<R> = <<R as Runtime>::Loan as Loan<Chunk<R>>>::Lent;
+pub(super) type LentSlice<R> = <<R as Runtime>::Loan as Loan<Chunk<R>>>::Lent;
 
 /// The result of a read on another core.
 struct RemoteRead<R: Runtime> {

@@ -6,7 +6,9 @@ use std::rc::Rc;
 use slab::Slab;
 
 use super::types::OpenLoan;
+use crate::base::PartitionKey;
 use crate::io::Runtime;
+use crate::log::CorruptRange;
 use crate::node::connection::leases::LeaseBudget;
 use crate::node::context::CoreContext;
 use crate::node::purgatory::state::Purgatory;
@@ -55,6 +57,11 @@ impl<R: Runtime> FetchPlanner<R> {
             self.loans.borrow().iter().all(|(_, (slices, _))| !slices.is_empty()),
             "a loan holds no buffers"
         );
+    }
+
+    /// Whether a consumer should wait for a corrupt range, because another replica may have its records.
+    pub(in crate::node) fn expects_repair(&self, key: PartitionKey, range: &CorruptRange) -> bool {
+        self.repair.expects_repair(key, range)
     }
 
     /// Frees the buffers that another core has returned.

@@ -26,6 +26,10 @@ pub(crate) struct DelayedFetch<R: Runtime> {
 }
 
 impl<R: Runtime> DelayedFetch<R> {
+    pub(crate) fn id(&self) -> FetchId {
+        (self.purgatory.context.id, self.sequence)
+    }
+
     /// Waits up to `limit` for a watched partition to change or be removed. Returns the cores that have reported a
     /// change since the previous call.
     pub(crate) async fn changed_cores(&self, limit: Duration) -> SmallVec<[CoreId; 4]> {
@@ -42,7 +46,7 @@ impl<R: Runtime> DelayedFetch<R> {
         at: CoreId,
         seen: impl Iterator<Item = (PartitionKey, Option<LogBounds>)>,
     ) {
-        let id = (self.purgatory.context.id, self.sequence);
+        let id = self.id();
         let seen: Vec<_> = seen.take(WATCHED_PARTITIONS_MAX).collect();
         self.cores.push(at);
         self.purgatory.run_at(at, move |purgatory| {
@@ -57,7 +61,7 @@ impl<R: Runtime> DelayedFetch<R> {
 
 impl<R: Runtime> Drop for DelayedFetch<R> {
     fn drop(&mut self) {
-        let id = (self.purgatory.context.id, self.sequence);
+        let id = self.id();
         self.purgatory.fetches.unregister(self.sequence);
         for &at in &self.cores {
             self.purgatory.run_at(at, move |purgatory| purgatory.watchers.borrow_mut().end_fetch(id));
@@ -92,7 +96,8 @@ impl<R: Runtime> Purgatory<R> {
         }
     }
 
-    fn wake_fetch(self: &Rc<Self>, (at, sequence): FetchId) {
+    /// Wakes a fetch on any core, and reports this core to it as changed.
+    pub(in crate::node) fn wake_fetch(self: &Rc<Self>, (at, sequence): FetchId) {
         let changed = self.context.id;
         self.run_at(at, move |purgatory| purgatory.fetches.wake(sequence, changed));
     }

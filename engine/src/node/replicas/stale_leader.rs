@@ -17,7 +17,7 @@ use crate::log::producers::ProducerError;
 use crate::shard::{AppendError, DeleteRecordsError, FetchError, PeekPosition, PeekResult};
 
 impl<R: Runtime> ReplicaManager<R> {
-    fn may_be_stale_leader(&self, key: PartitionKey) -> bool {
+    pub(in crate::node) fn may_be_stale_leader(&self, key: PartitionKey) -> bool {
         self.leaders.borrow().get(&key).is_some_and(|leader| !leader.is_leadership_confirmed())
     }
 

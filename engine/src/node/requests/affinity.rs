@@ -39,7 +39,7 @@ impl ConnectionAffinity {
         ConnectionAffinity { slot, migrated_at, streak, is_pinned: false }
     }
 
-    /// Pins the connection to its core, because it sent a request that has no response.
+    /// Pins the connection to its core, because it sent a request that has no response or may own share sessions.
     pub(crate) fn pin(&mut self) {
         self.is_pinned = true;
     }

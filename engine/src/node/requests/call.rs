@@ -3,11 +3,13 @@
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use wire::{DecodeError, Message, Reader, RequestHeader, ResponseHeader};
 
 use super::affinity::ConnectionAffinity;
 use super::permit::Permit;
+use super::share_connection::ShareConnectionGuard;
 use super::throttle::Throttle;
 use crate::io::Runtime;
 use crate::node::connection::outbox::Outbox;
@@ -19,6 +21,7 @@ use crate::node::limits::{ITEMS_PER_REQUEST_MAX, ITEMS_PER_YIELD};
 use crate::node::measure::counters::CloseReason;
 use crate::node::view::ListenerView;
 use crate::security::{ClientIdentity, Login};
+use crate::telemetry::ClientSoftware;
 
 /// Periodically yields to other tasks while a handler iterates over the items of a large request.
 pub(crate) struct RequestPacer<'a, R: Runtime> {
@@ -53,10 +56,14 @@ pub struct ConnectionState<R: Runtime> {
     pub(crate) caller: Rc<ClientIdentity>,
     /// The SASL state, or `None` on a listener without SASL.
     pub(crate) login: Option<Box<Login>>,
+    /// The client library. It is recorded only while a client metrics subscription exists.
+    pub(crate) software: Option<Arc<ClientSoftware>>,
     /// The client's quotas and throttle deadline.
     pub(crate) throttle: Throttle,
     /// Buffers reused by successive fetches.
     pub(crate) fetch: FetchScratch<R>,
+    /// The share sessions that end with this connection.
+    pub(super) share: ShareConnectionGuard,
 }
 
 /// A request being handled, with its connection state and outbox. Used by every API except Produce.

@@ -122,13 +122,16 @@ fn leader_endpoints<R: Runtime>(
     let catalog = call.core.catalog();
     let nodes = call.view().nodes(catalog.image());
     let is_hinted = |id| targets.iter().any(|t| t.needs_leader_hint() && t.leader.leader_id == id);
-    let endpoint = |b: NodeAddress| NodeEndpoint {
-        node_id: b.id,
-        host: Cow::Owned(b.host),
-        port: b.port.into(),
-        rack: b.rack.map(Cow::Owned),
-    };
     nodes.into_iter().filter(|b| is_hinted(b.id)).map(endpoint).collect()
+}
+
+pub(super) fn endpoint(node: NodeAddress) -> NodeEndpoint<'static> {
+    NodeEndpoint {
+        node_id: node.id,
+        host: Cow::Owned(node.host),
+        port: node.port.into(),
+        rack: node.rack.map(Cow::Owned),
+    }
 }
 
 /// Responds with a fetch session error.

@@ -11,6 +11,7 @@
 //! | `fetch`, `fetch_resolve`, `fetch_response` | the fetch path; resolving its partitions; response encoding |
 //! | `fetch_session` | fetch sessions |
 //! | `fetch_reader` | rack-aware replica selection |
+//! | `share_request`, `share_connection` | code shared by ShareFetch and ShareAcknowledge; their connection state |
 //! | `affinity` | migrating a consumer's connection to the core that owns its partitions |
 //! | `auth_gate`, `permit`, `throttle` | enforcing authentication, authorization and quotas |
 //! | `internal_topics` | creating internal topics on first use |
@@ -37,6 +38,7 @@ pub(crate) mod alter_client_quotas;
 pub(crate) mod alter_configs;
 pub(crate) mod alter_partition_reassignments;
 pub(crate) mod alter_replica_log_dirs;
+pub(crate) mod alter_share_group_offsets;
 pub(crate) mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
 pub(crate) mod auth_gate;
@@ -52,6 +54,7 @@ mod delegation;
 pub(crate) mod delete_acls;
 pub(crate) mod delete_groups;
 pub(crate) mod delete_records;
+pub(crate) mod delete_share_group_offsets;
 pub(crate) mod delete_topics;
 pub(crate) mod describe_acls;
 pub(crate) mod describe_client_quotas;
@@ -62,6 +65,7 @@ pub(crate) mod describe_groups;
 pub(crate) mod describe_log_dirs;
 pub(crate) mod describe_producers;
 pub(crate) mod describe_quorum;
+pub(crate) mod describe_share_group_offsets;
 pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_transactions;
 pub(crate) mod describe_user_scram_credentials;
@@ -106,9 +110,19 @@ pub(crate) mod renew_delegation_token;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 pub(crate) mod served;
+mod share_acknowledge;
+mod share_connection;
+mod share_fetch;
+pub(crate) mod share_group_describe;
+pub(crate) mod share_group_heartbeat;
+mod share_request;
+mod streams_group_describe;
+mod streams_group_heartbeat;
 pub(crate) mod sync_group;
+pub(crate) mod telemetry;
 pub(crate) mod throttle;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
+pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
 pub(crate) mod write_txn_markers;

@@ -18,9 +18,10 @@ use crate::security::{Limits, Quota};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The quota state of one connection. Empty while the cluster has no quotas.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Throttle(Option<Box<ThrottleState>>);
 
+#[derive(Clone)]
 struct ThrottleState {
     client_id: String,
     quotas: Arc<Quotas>,
@@ -81,6 +82,15 @@ impl Throttle {
             has_fetched,
         };
         self.0 = (!quotas.is_empty()).then(|| Box::new(state));
+    }
+
+    /// Takes over the throttle time of a clone, which a request used after its handler had returned.
+    pub(crate) fn merge(&mut self, clone: &Throttle) {
+        if let (Some(state), Some(clone)) = (&mut self.0, &clone.0)
+            && Quota::ALL.iter().all(|&quota| state.limits.rate(quota) == clone.limits.rate(quota))
+        {
+            state.throttled_until = state.throttled_until.max(clone.throttled_until);
+        }
     }
 
     fn remaining<R: Runtime>(&self, core: &Core<R>) -> Duration {

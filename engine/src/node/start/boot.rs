@@ -127,6 +127,8 @@ pub(super) async fn boot<D: Disk>(
         clients: setup.clients.clone(),
         directory_status: setup.directory_status.clone(),
         latest_move: 0.into(),
+        telemetry: Arc::default(),
+        share_sessions: Default::default(),
         log_dirs: setup.log_dirs(),
         abandoned_moves: abandoned_moves(setup, disk, &image).await?,
     });

@@ -67,6 +67,14 @@ impl<D: Disk> LogReader<D> {
         Ok(PeekResult { bytes, is_in_memory: is_hot && partition.has_aborted_txns_in_memory(from), ..empty })
     }
 
+    /// The size of the batches that overlap `from..end`, or `None` if the first of them is not in memory.
+    #[must_use]
+    pub fn bytes_in_memory(&self, key: PartitionKey, from: Offset, end: Offset) -> Option<usize> {
+        let table = self.table.borrow();
+        let batches = table.by_key(key)?.tail.iter_from(from).take_while(|batch| batch.base_offset < end);
+        batches.map(|batch| batch.bytes as usize).reduce(|sum, bytes| sum + bytes)
+    }
+
     /// Whether a read at `from` is served from memory without waiting.
     ///
     /// Other reads may wait for the disk and for read buffers. To avoid deadlock, a caller must not hold the buffers of

@@ -1,0 +1,215 @@
+//! Reads and locks records on the core that leads their partitions.
+
+use wire::ErrorCode;
+
+use super::batches;
+use super::partition::LoadedPartition;
+use super::state::{ShareLeader, isolation};
+use crate::base::{Offset, PartitionKey};
+use crate::config::ShareGroupConfig;
+use crate::io::{Chunk, Runtime, Slice};
+use crate::node::errors;
+use crate::node::fetch::selective::{BatchSource, SelectedRecords};
+use crate::node::fetch::types::PartitionReadRequest;
+use crate::node::share_sessions::ShareSession;
+use crate::shard::{FetchError, FetchedBatches, Isolation};
+use crate::share::{AcquireRequest, AcquiredRange, LockOwner};
+
+/// How many reads of a partition may find only aborted or removed records before the next partition has its turn.
+/// Each covers twice as many offsets as the previous one.
+const READS_MAX: u32 = 8;
+
+/// What a fetch may still acquire.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AcquireBudget {
+    pub(crate) records: usize,
+    pub(crate) bytes: usize,
+    /// Whether `records` applies even within a batch (KIP-1206).
+    pub(crate) record_limit: bool,
+    /// The preferred number of records in an acquired range, or 0 for any.
+    pub(crate) batch_size: usize,
+    /// The response has no records yet, so its first batch may exceed `bytes`.
+    pub(crate) is_first: bool,
+}
+
+impl AcquireBudget {
+    pub(super) fn is_spent(&self) -> bool {
+        self.records == 0 || self.bytes == 0 && !self.is_first
+    }
+}
+
+/// The records that a fetch has acquired in one partition.
+#[derive(Debug)]
+pub(crate) struct Acquired {
+    pub(crate) ranges: Vec<AcquiredRange>,
+    /// The size of their batches.
+    pub(crate) bytes: usize,
+    /// The number of pieces that hold the batches.
+    pub(crate) pieces: usize,
+}
+
+/// The result of a fetch for each partition that has records or an error, in the order of their pieces.
+pub(crate) type PartitionResults = Vec<(PartitionKey, Result<Acquired, ErrorCode>)>;
+
+/// Newly locked records and their batches.
+struct LockedBatches<C> {
+    ranges: Vec<AcquiredRange>,
+    slices: Vec<Slice<C>>,
+    is_from_disk: bool,
+}
+
+fn record_count<'a>(ranges: impl Iterator<Item = &'a AcquiredRange>) -> u64 {
+    ranges.map(|range| range.offsets.end.0.abs_diff(range.offsets.start.0)).sum()
+}
+
+impl<R: Runtime> ShareLeader<R> {
+    /// Acquires records from the partitions in order, until the budget is spent.
+    pub(super) async fn acquire(
+        &self,
+        session: &ShareSession,
+        keys: &[PartitionKey],
+        budget: &mut AcquireBudget,
+        selected: &mut SelectedRecords<R>,
+    ) -> PartitionResults {
+        let mut results = Vec::new();
+        for &key in keys {
+            let Some(partition) =
+                self.find(&session.group, key).filter(|partition| partition.serves(session.id))
+            else {
+                continue;
+            };
+            let locked = self.read_and_lock(&partition, session, *budget).await;
+            self.publish_changes(&partition);
+            match locked {
+                Ok(None) => {}
+                Ok(Some(locked)) => {
+                    let is_last = keys.last() == Some(&key);
+                    results.push((key, Ok(self.add_to_response(locked, is_last, budget, selected).await)));
+                }
+                Err(error) => results.push((key, Err(errors::from_fetch_error(&error)))),
+            }
+            if budget.is_spent() {
+                break;
+            }
+        }
+        results
+    }
+
+    async fn add_to_response(
+        &self,
+        locked: LockedBatches<Chunk<R>>,
+        is_last: bool,
+        budget: &mut AcquireBudget,
+        selected: &mut SelectedRecords<R>,
+    ) -> Acquired {
+        let LockedBatches { ranges, slices, is_from_disk } = locked;
+        let (records, bytes) = (record_count(ranges.iter()), slices.iter().map(|slice| slice.len()).sum());
+        let redelivered = record_count(ranges.iter().filter(|range| range.delivery_count > 1));
+        self.context.counters.share_records_acquired.add(records);
+        self.context.counters.share_records_redelivered.add(redelivered);
+        budget.records = budget.records.saturating_sub(records as usize);
+        budget.bytes = budget.bytes.saturating_sub(bytes);
+        budget.is_first = false;
+        let source = if !is_from_disk {
+            BatchSource::Memory
+        } else if is_last || budget.is_spent() || budget.records <= records as usize {
+            // Filling a smaller remainder is not worth copying these records.
+            budget.records = 0;
+            BatchSource::FinalDiskRead
+        } else {
+            BatchSource::Disk
+        };
+        let before = selected.pieces.len();
+        self.planner.select(slices, source, selected).await;
+        Acquired { ranges, bytes, pieces: selected.pieces.len() - before }
+    }
+
+    /// Locks the records of the first read that has any to deliver.
+    async fn read_and_lock(
+        &self,
+        partition: &LoadedPartition,
+        session: &ShareSession,
+        budget: AcquireBudget,
+    ) -> Result<Option<LockedBatches<Chunk<R>>>, FetchError> {
+        let _reading = partition.reading.lock().await;
+        let config = &partition.config();
+        for attempt in 0..READS_MAX {
+            let Some(from) = self.next_offset(partition, config) else { break };
+            let offsets = budget.records.min(config.locks_max) << attempt;
+            let in_memory =
+                self.shard.reader().bytes_in_memory(partition.key, from, from.plus(offsets as i64));
+            let bytes_max = in_memory.unwrap_or(offsets * partition.bytes_per_offset.get()).min(budget.bytes);
+            let request =
+                PartitionReadRequest { key: partition.key, from, bytes_max, isolation: isolation(config) };
+            let fetched = match self.read(request, budget.is_first).await {
+                Err(FetchError::OutOfRange(bounds)) if from < bounds.log_start => continue,
+                // Only a follower truncates its log.
+                Err(FetchError::OutOfRange(_)) => return Err(FetchError::Moved),
+                read => read?,
+            };
+            let is_leader = self.is_current(partition) && !self.replicas.may_be_stale_leader(partition.key);
+            if !is_leader || session.is_closed() || !partition.serves(session.id) {
+                break;
+            }
+            if fetched.next <= from {
+                // Without an error, a fetch that has no other records would repeat this read until its deadline.
+                return if budget.is_first { Err(FetchError::HighWatermarkUnknown) } else { Ok(None) };
+            }
+            let work = self.context.begin_work();
+            let request = AcquireRequest {
+                owner: LockOwner(session.id),
+                read_from: from,
+                records_max: budget.records,
+                record_limit: budget.record_limit,
+                now: self.context.monotonic(),
+            };
+            let locked = lock_records(partition, &request, budget.batch_size, fetched, config)?;
+            if !locked.ranges.is_empty() {
+                return Ok(Some(LockedBatches { is_from_disk: in_memory.is_none(), ..locked }));
+            }
+            self.context.end_work(work).await;
+        }
+        Ok(None)
+    }
+
+    async fn read(
+        &self,
+        request: PartitionReadRequest,
+        at_least_one: bool,
+    ) -> Result<FetchedBatches<Chunk<R>>, FetchError> {
+        let PartitionReadRequest { key, from, bytes_max, isolation } = request;
+        // The futures are large, and would otherwise be copied with the state of every request.
+        let read = match isolation {
+            Isolation::ReadUncommitted => Box::pin(self.shard.read(key, from, bytes_max, at_least_one)).await,
+            Isolation::ReadCommitted => {
+                Box::pin(self.shard.read_committed(key, from, bytes_max, at_least_one)).await
+            }
+        };
+        read.map_err(|error| self.planner.consumer_error(&request, error))
+    }
+}
+
+fn lock_records<C: Clone + std::ops::Deref<Target = [u8]>>(
+    partition: &LoadedPartition,
+    request: &AcquireRequest,
+    batch_size: usize,
+    fetched: FetchedBatches<C>,
+    config: &ShareGroupConfig,
+) -> Result<LockedBatches<C>, FetchError> {
+    let batches = batches::scan(&fetched.slices, fetched.aborted)?;
+    let mut records = partition.records.borrow_mut();
+    match batches.first().map(|first| first.batch.offsets.start) {
+        Some(Offset(first)) => {
+            partition.bytes_per_offset.set(fetched.bytes.div_ceil((fetched.next.0 - first) as usize))
+        }
+        // Compaction has removed these offsets.
+        None => records.skip(request.read_from..fetched.next.min(fetched.bounds.end_for(isolation(config)))),
+    }
+    let ranges = records.acquire(request, batches.iter().map(|read| read.batch.clone()), config);
+    let slices = batches::acquired_slices(&fetched.slices, &batches, &ranges);
+    Ok(LockedBatches {
+        ranges: batches::split_ranges(ranges, &batches, batch_size),
+        slices,
+        is_from_disk: false,
+    })
+}

@@ -1,0 +1,215 @@
+//! Runs a share fetch on the core of its connection.
+//!
+//! The cores that lead its partitions are polled concurrently. Those with records are then visited in turn, because
+//! they share one record limit, and a lock cannot be taken speculatively without delaying other members.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use wire::ErrorCode;
+
+use super::acquire::{AcquireBudget, PartitionResults};
+use super::poll::Availability;
+use super::state::ShareLeader;
+use super::waiters::Waiter;
+use crate::base::{CoreId, PartitionKey};
+use crate::io::Runtime;
+use crate::node::connection::leases::LeaseGuard;
+use crate::node::connection::piece::RecordBytes;
+use crate::node::fetch::selective::SelectedRecords;
+use crate::node::mailbox::message::{CoreMessage, core_task};
+use crate::node::purgatory::delayed::FetchId;
+use crate::node::share_sessions::{SessionPartition, ShareSession};
+
+/// The longest wait of a fetch that has a failed partition. Returning at once would make its client spin.
+const ERROR_BACKOFF: Duration = Duration::from_millis(100);
+
+/// The fetch half of a ShareFetch request.
+pub(crate) struct ShareFetch {
+    /// The partitions that this broker leads and their cores, in read order.
+    pub(crate) partitions: Vec<(CoreId, SessionPartition)>,
+    pub(crate) wait: Duration,
+    pub(crate) bytes_min: u64,
+    pub(crate) budget: AcquireBudget,
+}
+
+/// The result of a share fetch.
+pub(crate) struct FetchedRecords<R: Runtime> {
+    pub(crate) partitions: PartitionResults,
+    pub(crate) selected: SelectedRecords<R>,
+    /// The charge for the pieces that were copied.
+    pub(crate) copies: Option<LeaseGuard>,
+}
+
+/// The partitions of a fetch that one core leads.
+struct CoreTargets {
+    core: CoreId,
+    partitions: Arc<[SessionPartition]>,
+    states: Vec<Availability>,
+    needs_poll: bool,
+}
+
+impl CoreTargets {
+    fn iter(&self) -> impl Iterator<Item = (PartitionKey, Availability)> {
+        self.partitions.iter().zip(&self.states).map(|(partition, state)| (partition.key, *state))
+    }
+}
+
+/// Groups items by core, preserving their order.
+pub(super) fn by_core<T>(items: Vec<(CoreId, T)>) -> Vec<(CoreId, Vec<T>)> {
+    let mut cores: Vec<(CoreId, Vec<T>)> = Vec::new();
+    for (core, item) in items {
+        match cores.iter_mut().find(|(other, _)| *other == core) {
+            Some((_, items)) => items.push(item),
+            None => cores.push((core, vec![item])),
+        }
+    }
+    cores
+}
+
+/// Returns the available bytes, and how much longer the fetch may wait for more.
+fn summarize(cores: &[CoreTargets]) -> (u64, Duration) {
+    cores.iter().flat_map(|core| &core.states).fold((0, Duration::MAX), |(sum, wait), state| match state {
+        Availability::Bytes(bytes) => (sum + bytes, wait),
+        Availability::Loading | Availability::Failed(ErrorCode::NotLeaderOrFollower) => (sum, Duration::ZERO),
+        Availability::Failed(_) => (sum, wait.min(ERROR_BACKOFF)),
+    })
+}
+
+/// Lists the partitions that have records by core, starting with the first in read order.
+fn ready_partitions(
+    order: &[(CoreId, SessionPartition)],
+    cores: &[CoreTargets],
+) -> Vec<(CoreId, Vec<PartitionKey>)> {
+    let mut states: Vec<_> = cores.iter().map(|targets| (targets.core, targets.states.iter())).collect();
+    let ready = order.iter().filter_map(|&(core, partition)| {
+        let state = states.iter_mut().find(|(other, _)| *other == core)?.1.next()?;
+        matches!(state, Availability::Bytes(1..)).then_some((core, partition.key))
+    });
+    by_core(ready.collect())
+}
+
+impl<R: Runtime> ShareLeader<R> {
+    /// Acquires records for a session. It waits until there are any, the time is up or the session is closed.
+    pub(in crate::node) async fn fetch(
+        self: &Rc<Self>,
+        session: &Arc<ShareSession>,
+        fetch: ShareFetch,
+    ) -> FetchedRecords<R> {
+        let mut fetched =
+            FetchedRecords { partitions: Vec::new(), selected: self.planner.empty_selection(), copies: None };
+        let targets = |(core, partitions): (CoreId, Vec<_>)| CoreTargets {
+            core,
+            partitions: partitions.into(),
+            states: Vec::new(),
+            needs_poll: true,
+        };
+        let mut cores: Vec<_> = by_core(fetch.partitions.clone()).into_iter().map(targets).collect();
+        let (delayed, mut deadline) =
+            (self.purgatory.delay_fetch(), self.context.monotonic().after(fetch.wait));
+        let waiter = Waiter { fetch: delayed.id(), session: session.id, bytes_min: fetch.bytes_min.max(1) };
+        while !cores.is_empty() && !session.is_closed() {
+            self.poll_cores(session, &mut cores, waiter).await;
+            let ((available, wait_max), now) = (summarize(&cores), self.context.monotonic());
+            deadline = deadline.min(now.after(wait_max));
+            let remaining = deadline.since(now);
+            let is_final = remaining.is_zero() || self.context.is_stopping() || session.is_closed();
+            if available >= waiter.bytes_min || is_final && available > 0 {
+                let budget =
+                    AcquireBudget { bytes: fetch.budget.bytes.min(available as usize), ..fetch.budget };
+                let ready = ready_partitions(&fetch.partitions, &cores);
+                for targets in &mut cores {
+                    targets.needs_poll = ready.iter().any(|(core, _)| *core == targets.core);
+                }
+                self.acquire_on_cores(session, ready, budget, &mut fetched).await;
+            } else if !is_final {
+                let changed = delayed.changed_cores(remaining).await;
+                cores.iter_mut().for_each(|targets| targets.needs_poll = changed.contains(&targets.core));
+            }
+            if is_final || !fetched.partitions.is_empty() {
+                break;
+            }
+        }
+        if let Some((first, _)) = fetched.partitions.first() {
+            session.rotate_past(*first);
+        }
+        self.end_fetch(session, cores, waiter.fetch, &mut fetched.partitions);
+        fetched
+    }
+
+    async fn poll_cores(
+        self: &Rc<Self>,
+        session: &Arc<ShareSession>,
+        cores: &mut [CoreTargets],
+        waiter: Waiter,
+    ) {
+        let due = cores.iter().filter(|targets| targets.needs_poll);
+        let inputs = due.map(|targets| (targets.core, (session.clone(), targets.partitions.clone())));
+        let poll =
+            move |leader: Rc<Self>, (session, partitions): (Arc<ShareSession>, Arc<[SessionPartition]>)| async move {
+                leader.poll_partitions(&session, &partitions, waiter).await
+            };
+        let polled = self.context.call_each(self, inputs, poll).await;
+        for (targets, states) in cores.iter_mut().filter(|targets| targets.needs_poll).zip(polled) {
+            targets.states = states;
+        }
+    }
+
+    async fn acquire_on_cores(
+        self: &Rc<Self>,
+        session: &Arc<ShareSession>,
+        ready: Vec<(CoreId, Vec<PartitionKey>)>,
+        mut budget: AcquireBudget,
+        fetched: &mut FetchedRecords<R>,
+    ) {
+        let reservation = self.planner.reserve_copies(budget.bytes).await;
+        budget.bytes = reservation.bytes();
+        for (core, keys) in ready {
+            let results = if core == self.context.id {
+                self.acquire(session, &keys, &mut budget, &mut fetched.selected).await
+            } else {
+                let session = session.clone();
+                let acquire = move |leader: Rc<Self>| async move {
+                    let (mut budget, mut selected) = (budget, leader.planner.empty_selection());
+                    let results = leader.acquire(&session, &keys, &mut budget, &mut selected).await;
+                    (results, budget, leader.planner.lend_records(selected))
+                };
+                let (results, remaining, lent) = self.context.call(self, core, acquire).await;
+                self.planner.borrow_records(lent, &mut fetched.selected);
+                budget = remaining;
+                results
+            };
+            fetched.partitions.extend(results);
+            if budget.is_spent() {
+                break;
+            }
+        }
+        let copied = fetched.selected.pieces.iter().filter(|piece| matches!(piece, RecordBytes::Copied(_)));
+        fetched.copies = Some(reservation.settle(copied.map(|piece| piece.bytes().len()).sum()));
+    }
+
+    /// Unregisters a fetch from all cores, and adds the errors that they reported to its results.
+    fn end_fetch(
+        &self,
+        session: &ShareSession,
+        cores: Vec<CoreTargets>,
+        fetch: FetchId,
+        results: &mut PartitionResults,
+    ) {
+        for targets in cores {
+            for (key, state) in targets.iter() {
+                if let Availability::Failed(code) = state {
+                    results.push((key, Err(code)));
+                }
+            }
+            if targets.core == self.context.id {
+                self.end_poll(&session.group, &targets.partitions, fetch);
+            } else {
+                let (group, partitions) = (session.group.clone(), targets.partitions);
+                let end = move |leader: &Rc<Self>| leader.end_poll(&group, &partitions, fetch);
+                self.context.mailbox.send(targets.core, CoreMessage::Run(core_task(end)));
+            }
+        }
+    }
+}

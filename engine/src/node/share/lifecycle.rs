@@ -1,0 +1,266 @@
+//! The task of a share partition. It claims and loads the state, stores changes, expires locks and writes dead letters,
+//! until the partition is idle, fenced or no longer led here.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join;
+use uuid::Uuid;
+use wire::ErrorCode;
+
+use super::partition::LoadedPartition;
+use super::state::ShareLeader;
+use crate::base::{Offset, PartitionKey};
+use crate::config::ShareOffsetReset;
+use crate::group::{
+    ShareStateError, ShareStateOperation, ShareStateRequest, ShareStateResult, StoredShareState,
+};
+use crate::io::Runtime;
+use crate::node::errors;
+use crate::node::limits::SHARE_PARTITIONS_PER_CORE_MAX;
+use crate::shard::FetchError;
+use crate::share::{SharePartition, ShareSnapshot};
+
+/// The delay before retrying the coordinator, or checking again whether the followers accept this leader.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+
+/// The longest time between two checks of a share partition. No lock is shorter, so taking one need not set a timer.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a share partition stays loaded without requests. Loading it again costs two writes.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl<R: Runtime> ShareLeader<R> {
+    /// Returns a share partition, and starts loading it if necessary.
+    pub(super) fn find_or_load(
+        self: &Rc<Self>,
+        group: &Arc<str>,
+        key: PartitionKey,
+    ) -> Result<Rc<LoadedPartition>, ErrorCode> {
+        let epoch = self.leader_epoch(key)?;
+        match self.find(group, key) {
+            Some(partition) if partition.leader_epoch == epoch => return Ok(partition),
+            Some(outdated) => self.unload(&outdated),
+            None => {}
+        }
+        if self.task_count.get() >= SHARE_PARTITIONS_PER_CORE_MAX {
+            return Err(self.limit_reached(group, key, "core"));
+        }
+        let config = self.context.catalog().share_config(group);
+        let partition =
+            Rc::new(LoadedPartition::new(group.clone(), key, epoch, config, self.context.monotonic()));
+        self.groups.borrow_mut().entry(group.clone()).or_default().insert(key, partition.clone());
+        self.task_count.set(self.task_count.get() + 1);
+        self.context.runtime.spawn(self.clone().run_partition(partition.clone()));
+        Ok(partition)
+    }
+
+    /// Logs a refused load, and returns an error that share consumers retry.
+    fn limit_reached(&self, group: &str, key: PartitionKey, limited_by: &str) -> ErrorCode {
+        if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+            let (topic, partition) = (self.context.topic_name(key), key.index);
+            tracing::warn!(
+                suppressed,
+                ?group,
+                topic,
+                partition,
+                "failed to load a share partition: the {limited_by} is at its limit; remove share groups or add capacity"
+            );
+        }
+        ErrorCode::KafkaStorageError
+    }
+
+    async fn run_partition(self: Rc<Self>, partition: Rc<LoadedPartition>) {
+        let storage = async {
+            match Box::pin(self.load(&partition)).await {
+                Ok(owner) => self.store_changes(&partition, owner).await,
+                Err(code) => partition.load_error.set(Some(code)),
+            }
+            self.unload(&partition);
+            partition.writes.borrow_mut().has_ended = true;
+            partition.stored.notify();
+        };
+        join(storage, self.maintain(&partition)).await;
+        self.task_count.set(self.task_count.get() - 1);
+    }
+
+    async fn send(
+        &self,
+        partition: &LoadedPartition,
+        owner: Uuid,
+        operation: ShareStateOperation,
+    ) -> ShareStateResult {
+        self.store
+            .call(ShareStateRequest {
+                group: partition.group.to_string(),
+                key: partition.key,
+                owner,
+                operation,
+            })
+            .await
+    }
+
+    /// Claims and restores the state. Returns the owner ID for its writes.
+    async fn load(&self, partition: &LoadedPartition) -> Result<Uuid, ErrorCode> {
+        let (owner, stored) = self.claim(partition).await?;
+        let snapshot = match stored {
+            Some(stored) => self.without_truncated_records(partition.key, stored),
+            None => self.initial_offset(partition).await.map(ShareSnapshot::starting_at),
+        };
+        if !self.is_current(partition) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let snapshot = snapshot.map_err(|error| errors::from_fetch_error(&error))?;
+        partition.records.replace(SharePartition::load(&snapshot));
+        self.context.counters.share_partition_loads.add(1);
+        Ok(owner)
+    }
+
+    async fn claim(
+        &self,
+        partition: &LoadedPartition,
+    ) -> Result<(Uuid, Option<StoredShareState>), ErrorCode> {
+        let LoadedPartition { key, leader_epoch, .. } = *partition;
+        while self.is_current(partition) {
+            // The state is compared with the log, whose end is uncertain until the followers have accepted it.
+            if !self.replicas.may_be_stale_leader(key) {
+                let owner = self.context.runtime.random_id();
+                match self.send(partition, owner, ShareStateOperation::Claim { leader_epoch }).await {
+                    Ok(stored) => return Ok((owner, stored)),
+                    Err(ShareStateError::StaleLeaderEpoch) => break,
+                    // As in Kafka. Clients would treat a group error for a partition as fatal.
+                    Err(ShareStateError::UnknownGroup) => return Err(ErrorCode::UnknownServerError),
+                    Err(ShareStateError::Full) => {
+                        return Err(self.limit_reached(&partition.group, key, "group coordinator"));
+                    }
+                    Err(ShareStateError::Fenced | ShareStateError::Unavailable) => {}
+                }
+            }
+            self.context.runtime.sleep(RETRY_BACKOFF).await;
+        }
+        Err(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// Discards the state of records that an unclean election has lost, because other records reuse their offsets.
+    fn without_truncated_records(
+        &self,
+        key: PartitionKey,
+        stored: StoredShareState,
+    ) -> Result<ShareSnapshot, FetchError> {
+        let StoredShareState { mut snapshot, leader_epoch } = stored;
+        let current = self.shard.bounds(key)?.leader_epoch;
+        // After a restore from a backup, the stored epoch can be ahead. The state is then limited to the log end.
+        if let Some(epoch) = leader_epoch
+            && let Some(epoch_end) = self.shard.reader().epoch_end(key, epoch.min(current))?
+        {
+            snapshot.truncate(epoch_end.end);
+        }
+        Ok(snapshot)
+    }
+
+    /// Applies `share.auto.offset.reset`.
+    async fn initial_offset(&self, partition: &LoadedPartition) -> Result<Offset, FetchError> {
+        let key = partition.key;
+        while !self.shard.replica_log().high_watermark_reached_epoch_start(key) && self.is_current(partition)
+        {
+            self.context.runtime.sleep(RETRY_BACKOFF).await;
+        }
+        let bounds = self.shard.bounds(key)?;
+        let age = match partition.config().offset_reset {
+            ShareOffsetReset::Earliest => return Ok(bounds.log_start),
+            ShareOffsetReset::Latest => return Ok(bounds.high_watermark),
+            ShareOffsetReset::ByDuration(age) => i64::try_from(age.as_millis()).unwrap_or(i64::MAX),
+        };
+        let since = self.context.now().wall.0.saturating_sub(age).max(0);
+        let found = self.shard.reader().offset_for_time(key, since).await?;
+        let offset = found.map_or(bounds.high_watermark, |found| found.offset);
+        // The search skips corrupt ranges, which may hold matching records once they are repaired.
+        let repair = self
+            .shard
+            .scrubber()
+            .corrupt_ranges(key)
+            .into_iter()
+            .find(|range| range.first < offset && self.planner.expects_repair(key, range));
+        repair.map_or(Ok(offset), |range| Err(FetchError::Repairing(range)))
+    }
+
+    /// Writes one snapshot at a time, each with all changes so far. Returns when the state is fenced or unloaded.
+    async fn store_changes(self: &Rc<Self>, partition: &Rc<LoadedPartition>, owner: Uuid) {
+        loop {
+            let is_final = partition.is_unloaded.get();
+            if partition.needs_write() {
+                match self.write(partition, owner).await {
+                    Ok(()) => {}
+                    Err(ShareStateError::Unavailable | ShareStateError::Full) => {
+                        self.context.runtime.sleep(RETRY_BACKOFF).await
+                    }
+                    Err(_) => return,
+                }
+            } else if !is_final {
+                partition.changed.wait().await;
+            }
+            if is_final {
+                return;
+            }
+        }
+    }
+
+    async fn write(
+        self: &Rc<Self>,
+        partition: &Rc<LoadedPartition>,
+        owner: Uuid,
+    ) -> Result<(), ShareStateError> {
+        let (snapshot, version) =
+            (partition.records.borrow().snapshot(), partition.records.borrow().version());
+        let dead_letters: Vec<_> = snapshot.dead_letters().collect();
+        partition.writes.borrow_mut().started += 1;
+        let sequence = partition.writes.borrow().started;
+        self.context.counters.share_state_writes.add(1);
+        self.send(partition, owner, ShareStateOperation::Write { sequence, snapshot }).await?;
+        let mut writes = partition.writes.borrow_mut();
+        (writes.durable, writes.durable_version) = (sequence, version);
+        partition.stored.notify();
+        if !dead_letters.is_empty() && !partition.is_archiving.replace(true) {
+            self.context.runtime.spawn(self.clone().write_dead_letters(partition.clone()));
+        }
+        partition.dead_letters.replace(dead_letters);
+        Ok(())
+    }
+
+    /// Writes the dead letters of the durable state. A crash can therefore duplicate one, but never lose it.
+    async fn write_dead_letters(self: Rc<Self>, partition: Rc<LoadedPartition>) {
+        while self.is_current(&partition) && !partition.dead_letters.borrow().is_empty() {
+            let pending = partition.dead_letters.borrow().clone();
+            let written = self.dead_letters.write(&partition.group, partition.key, &pending).await;
+            if written.is_empty() {
+                self.context.runtime.sleep(CHECK_INTERVAL).await;
+            }
+            written.into_iter().for_each(|offsets| partition.records.borrow_mut().archive(offsets));
+            self.publish_changes(&partition);
+            // Earlier snapshots still list the records that were just written.
+            let version = partition.records.borrow().version();
+            partition.until_decided(version).await;
+        }
+        partition.is_archiving.set(false);
+    }
+
+    /// Reacts to appends and expired locks. It is the only task that an append wakes for this group.
+    async fn maintain(&self, partition: &LoadedPartition) {
+        let mut log = self.purgatory.delay_fetch();
+        log.watch(self.context.id, std::iter::once((partition.key, None)));
+        while self.is_current(partition) {
+            let now = self.context.monotonic();
+            let (expired, next_expiry) = partition.expire_locks(now);
+            self.context.counters.share_locks_expired.add(expired);
+            self.publish_changes(partition);
+            if now.since(partition.last_used.get()) >= IDLE_TIMEOUT && partition.is_idle() {
+                break;
+            }
+            let interval =
+                if self.replicas.may_be_stale_leader(partition.key) { RETRY_BACKOFF } else { CHECK_INTERVAL };
+            log.changed_cores(next_expiry.map_or(interval, |expiry| expiry.since(now).min(interval))).await;
+        }
+        self.unload(partition);
+    }
+}

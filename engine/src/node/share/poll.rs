@@ -1,0 +1,111 @@
+//! Finds the partitions of one core that have records for a fetch, and registers the fetch with them.
+
+use std::rc::Rc;
+
+use wire::ErrorCode;
+
+use super::partition::LoadedPartition;
+use super::state::ShareLeader;
+use super::waiters::Waiter;
+use crate::base::Instant;
+use crate::io::Runtime;
+use crate::node::limits::{ITEMS_PER_YIELD, SHARE_STATE_TIMEOUT};
+use crate::node::purgatory::delayed::FetchId;
+use crate::node::share_sessions::{SessionPartition, ShareSession};
+
+/// The state of a partition for one fetch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Availability {
+    /// Up to this many bytes can be acquired. The fetch is registered for changes.
+    Bytes(u64),
+    /// The group coordinator did not respond in time. Clients accept no coordinator errors here, so the fetch ends
+    /// without an error.
+    Loading,
+    Failed(ErrorCode),
+}
+
+impl<R: Runtime> ShareLeader<R> {
+    /// Loads the partitions if necessary, and returns their states in the same order.
+    pub(super) async fn poll_partitions(
+        self: &Rc<Self>,
+        session: &ShareSession,
+        targets: &[SessionPartition],
+        waiter: Waiter,
+    ) -> Vec<Availability> {
+        let deadline = self.context.monotonic().after(SHARE_STATE_TIMEOUT);
+        let mut states = vec![Availability::Loading; targets.len()];
+        while states.contains(&Availability::Loading) && self.context.monotonic() < deadline {
+            // All loads start before the first is awaited, so that they share their requests to the coordinator.
+            let mut loading = Vec::new();
+            let mut work = self.context.begin_work();
+            for (index, target) in targets.iter().enumerate() {
+                if session.is_closed() {
+                    return states;
+                }
+                if states[index] != Availability::Loading {
+                    continue;
+                }
+                match self.attach(session, *target) {
+                    Ok(partition) if partition.serves(session.id) => {
+                        states[index] = self.watch(&partition, waiter)
+                    }
+                    Ok(partition) => loading.push((index, partition)),
+                    Err(code) => states[index] = Availability::Failed(code),
+                }
+                if (index + 1).is_multiple_of(ITEMS_PER_YIELD as usize) {
+                    self.context.end_work(work).await;
+                    work = self.context.begin_work();
+                }
+            }
+            for (index, partition) in loading {
+                states[index] = self.await_load(&partition, session, deadline).await;
+            }
+        }
+        states
+    }
+
+    fn attach(
+        self: &Rc<Self>,
+        session: &ShareSession,
+        target: SessionPartition,
+    ) -> Result<Rc<LoadedPartition>, ErrorCode> {
+        let partition = self.find_or_load(&session.group, target.key)?;
+        partition.attach(session.id, target.added_by);
+        if !partition.serves(session.id) {
+            partition.last_used.set(self.context.monotonic());
+        }
+        Ok(partition)
+    }
+
+    async fn await_load(
+        &self,
+        partition: &LoadedPartition,
+        session: &ShareSession,
+        deadline: Instant,
+    ) -> Availability {
+        let remaining = deadline.since(self.context.monotonic());
+        if !remaining.is_zero() {
+            self.context.wait_at_most(remaining, partition.until_serving(session.id)).await;
+        }
+        partition.load_error.get().map_or(Availability::Loading, Availability::Failed)
+    }
+
+    fn watch(&self, partition: &LoadedPartition, waiter: Waiter) -> Availability {
+        let available = self.available_bytes(partition);
+        partition.waiters.borrow_mut().register(waiter, available);
+        if available > 0 {
+            self.publish_changes(partition);
+        }
+        Availability::Bytes(available)
+    }
+
+    /// Unregisters a fetch, and passes any records that it left to the next one.
+    pub(super) fn end_poll(&self, group: &str, targets: &[SessionPartition], fetch: FetchId) {
+        let now = self.context.monotonic();
+        for partition in targets.iter().filter_map(|target| self.find(group, target.key)) {
+            partition.last_used.set(now);
+            partition.waiters.borrow_mut().remove(fetch);
+            self.publish_changes(&partition);
+        }
+    }
+}
