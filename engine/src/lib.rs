@@ -27,4 +27,6 @@ pub mod record;
 pub mod replica;
 pub mod security;
 pub mod shard;
+pub mod share;
+pub mod telemetry;
 pub mod txn;

@@ -21,7 +21,9 @@ use super::peers::{self, PeerSettings, PeerSources};
 use super::roles::{self, ProcessRoles};
 use super::security::SecuritySettings;
 use super::security_values;
+use super::share::ShareSettings;
 use super::store_reload;
+use super::streams::StreamsSettings;
 use super::tables;
 use super::topic::{self, TopicSettings};
 use super::transaction::TransactionSettings;
@@ -95,6 +97,8 @@ pub struct BrokerSettings {
     pub connections_per_listener: ListenerConnectionLimits,
     /// `max.connection.creation.rate`, a second; `None` is no limit.
     pub connection_rate_max: Option<u32>,
+    /// `telemetry.max.bytes`.
+    pub telemetry_bytes_max: usize,
     /// `max.incremental.fetch.session.cache.slots`, for all cores together.
     pub fetch_session_slots: u32,
     /// `log.scrub.io.max.bytes.per.second`: of the whole broker; 0 is no scrub.
@@ -476,6 +480,7 @@ impl BrokerSettings {
                 int("max.connections.per.ip"),
             )?,
             connections_per_listener: ListenerConnectionLimits::new(of_listeners),
+            telemetry_bytes_max: int("telemetry.max.bytes") as usize,
             connection_rate_max: Some(int("max.connection.creation.rate").max(1))
                 .filter(|&rate| rate < i32::MAX as u32),
             fetch_session_slots: int("max.incremental.fetch.session.cache.slots"),
@@ -505,6 +510,8 @@ impl BrokerSettings {
                 offsets_replication: long("offsets.topic.replication.factor") as i16,
                 offsets_segment_bytes: int("offsets.topic.segment.bytes") as i32,
                 retention_check_interval: ms("offsets.retention.check.interval.ms"),
+                streams: StreamsSettings::parse(text),
+                share: ShareSettings::parse(&text),
                 consumer: ConsumerGroupSettings {
                     session: ms("group.consumer.session.timeout.ms"),
                     session_bounds: (

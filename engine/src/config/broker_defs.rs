@@ -8,7 +8,6 @@ const LONG: Kind = Kind::Long(0, i64::MAX);
 const HOURS: Kind = Kind::Int(-1, i32::MAX);
 
 const NO_REPLICATION: Support = Support::NoEffect("this aspect of replication is not configurable");
-const NO_SHARE_GROUPS: Support = Support::NoEffect("share groups are not supported");
 const NO_TIERING: Support = Support::NoEffect("tiered storage is not supported");
 const KERNEL_BUFFERS: Support = Support::NoEffect("the kernel sizes socket buffers automatically");
 const OWN_THREADS: Support =
@@ -235,12 +234,6 @@ pub(super) const DEFS: &[Def] = &[
         "Minimum session timeout that a classic group member may request.",
     )
     .fixed(),
-    Def::new("group.share.delivery.count.limit", Kind::Int(2, 10), Some("5"), "Maximum number of delivery attempts for a record in a share group.")
-        .support(NO_SHARE_GROUPS).fixed(),
-    Def::new("group.share.partition.max.record.locks", Kind::Int(100, 10_000), Some("2000"), "Maximum number of record locks per share group partition.")
-        .support(NO_SHARE_GROUPS).fixed(),
-    Def::new("group.share.record.lock.duration.ms", Kind::Int(1000, 3_600_000), Some("30000"), "How long a share group locks an acquired record.")
-        .support(NO_SHARE_GROUPS).fixed(),
     Def::new("leader.imbalance.check.interval.seconds", Kind::Long(1, i64::MAX), Some("300"), "How often leader imbalance is checked.")
         .support(NO_REPLICATION).fixed(),
     Def::new(
@@ -522,6 +515,13 @@ pub(super) const DEFS: &[Def] = &[
     .fixed(),
     Def::new("socket.send.buffer.bytes", Kind::Int(-1, i32::MAX), Some("102400"), "Socket send buffer size (SO_SNDBUF). -1 uses the kernel's default.")
         .support(KERNEL_BUFFERS).fixed(),
+    Def::new(
+        "telemetry.max.bytes",
+        Kind::Int(1, i32::MAX),
+        Some("1048576"),
+        "Largest push of client metrics, both before and after decompression.",
+    )
+    .fixed(),
     Def::new(
         "transaction.max.timeout.ms",
         Kind::Int(1, i32::MAX),

@@ -19,6 +19,8 @@ pub enum Source {
     StaticBroker = 4,
     /// Nobody set it.
     Default = 5,
+    /// Set on a client metrics subscription.
+    ClientMetrics = 7,
     /// The group's own override.
     GroupOverride = 8,
 }

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::share::ShareSettings;
+use super::streams::StreamsSettings;
+
 /// Settings of groups, each under Kafka's name in its doc.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupSettings {
@@ -28,6 +31,10 @@ pub struct GroupSettings {
     pub retention_check_interval: Duration,
     /// Groups of the new protocol.
     pub consumer: ConsumerGroupSettings,
+    /// Share groups.
+    pub share: ShareSettings,
+    /// Streams groups.
+    pub streams: StreamsSettings,
 }
 
 /// Settings of groups of the new protocol (KIP-848).
@@ -143,6 +150,8 @@ impl Default for GroupSettings {
             offsets_segment_bytes: 100 << 20,
             retention_check_interval: Duration::from_secs(600),
             consumer: ConsumerGroupSettings::default(),
+            share: ShareSettings::default(),
+            streams: StreamsSettings::default(),
         }
     }
 }

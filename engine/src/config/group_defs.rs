@@ -3,8 +3,7 @@
 use super::def::{Def, Kind, Support, Synonym};
 
 const ASSIGNED_AT_ONCE: Support = Support::NoEffect("group assignments are recomputed immediately");
-const SHARE_GROUPS: Support = Support::NoEffect("share groups are not supported");
-const STREAMS_GROUPS: Support = Support::NoEffect("streams groups are not supported");
+const STICKY_ONLY: Support = Support::NoEffect("streams groups always use the sticky assignor");
 
 const fn kept(
     name: &'static str,
@@ -53,22 +52,32 @@ pub static DEFS: &[Def] = &[
          group.consumer.min.session.timeout.ms and group.consumer.max.session.timeout.ms.",
     )
     .synonyms(named!("group.consumer.session.timeout.ms")),
-    kept("errors.deadletterqueue.copy.record.enable", Kind::Bool, Some("false"), &[], SHARE_GROUPS),
-    kept("errors.deadletterqueue.topic.name", Kind::Text, Some(""), &[], SHARE_GROUPS),
-    kept("share.assignment.interval.ms", int(0), Some("1000"), named!("group.share.assignment.interval.ms"), SHARE_GROUPS),
-    kept("share.auto.offset.reset", Kind::Text, Some("latest"), &[], SHARE_GROUPS),
-    kept("share.delivery.count.limit", int(2), Some("5"), named!("group.share.delivery.count.limit"), SHARE_GROUPS),
-    kept("share.heartbeat.interval.ms", int(1), Some("5000"), named!("group.share.heartbeat.interval.ms"), SHARE_GROUPS),
-    kept("share.isolation.level", Kind::Choice(&["read_committed", "read_uncommitted"]), Some("read_uncommitted"), &[], SHARE_GROUPS),
-    kept("share.partition.max.record.locks", int(100), Some("2000"), named!("group.share.partition.max.record.locks"), SHARE_GROUPS),
-    kept("share.record.lock.duration.ms", int(1000), Some("30000"), named!("group.share.record.lock.duration.ms"), SHARE_GROUPS),
-    kept("share.renew.acknowledge.enable", Kind::Bool, Some("true"), &[], SHARE_GROUPS),
-    kept("share.session.timeout.ms", int(1), Some("45000"), named!("group.share.session.timeout.ms"), SHARE_GROUPS),
-    kept("streams.assignment.interval.ms", int(0), Some("1000"), named!("group.streams.assignment.interval.ms"), STREAMS_GROUPS),
-    kept("streams.assignor.name", Kind::Text, Some("sticky"), named!("group.streams.assignors"), STREAMS_GROUPS),
-    kept("streams.heartbeat.interval.ms", int(1), Some("5000"), named!("group.streams.heartbeat.interval.ms"), STREAMS_GROUPS),
-    kept("streams.initial.rebalance.delay.ms", int(0), Some("3000"), named!("group.streams.initial.rebalance.delay.ms"), STREAMS_GROUPS),
-    kept("streams.num.standby.replicas", int(0), Some("0"), named!("group.streams.num.standby.replicas"), STREAMS_GROUPS),
-    kept("streams.rack.aware.assignment.tags", Kind::List(&[]), Some(""), named!("group.streams.rack.aware.assignment.tags"), STREAMS_GROUPS),
-    kept("streams.session.timeout.ms", int(1), Some("45000"), named!("group.streams.session.timeout.ms"), STREAMS_GROUPS),
+    Def::new("errors.deadletterqueue.copy.record.enable", Kind::Bool, Some("false"), "Whether a dead letter includes the key, value and headers of the original record."),
+    Def::new("errors.deadletterqueue.topic.name", Kind::Text, Some(""), "The topic that receives the records that a share group rejects or fails to deliver. Empty means none."),
+    kept("share.assignment.interval.ms", int(0), Some("1000"), named!("group.share.assignment.interval.ms"), ASSIGNED_AT_ONCE),
+    Def::new("share.auto.offset.reset", Kind::Text, Some("latest"), "Where a share group starts in a partition that is new to it: latest, earliest, or by_duration: with an ISO 8601 duration."),
+    Def::new("share.delivery.count.limit", int(2), Some("5"), "Maximum number of delivery attempts for a record.")
+        .synonyms(named!("group.share.delivery.count.limit")),
+    Def::new("share.heartbeat.interval.ms", int(1), Some("5000"), "The heartbeat interval of the share group's members.")
+        .synonyms(named!("group.share.heartbeat.interval.ms")),
+    Def::new("share.isolation.level", Kind::Choice(&["read_committed", "read_uncommitted"]), Some("read_uncommitted"), "Whether the share group receives records of open and aborted transactions."),
+    Def::new("share.partition.max.record.locks", int(100), Some("2000"), "Maximum number of unfinished records that a share group has in flight in one partition.")
+        .synonyms(named!("group.share.partition.max.record.locks")),
+    Def::new("share.record.lock.duration.ms", int(1000), Some("30000"), "How long a member may hold a record before it is delivered again.")
+        .synonyms(named!("group.share.record.lock.duration.ms")),
+    Def::new("share.renew.acknowledge.enable", Kind::Bool, Some("true"), "Whether members may renew their record locks."),
+    Def::new("share.session.timeout.ms", int(1), Some("45000"), "The session timeout of the share group's members.")
+        .synonyms(named!("group.share.session.timeout.ms")),
+    kept("streams.assignment.interval.ms", int(0), Some("1000"), named!("group.streams.assignment.interval.ms"), ASSIGNED_AT_ONCE),
+    kept("streams.assignor.name", Kind::Text, Some("sticky"), named!("group.streams.assignors"), STICKY_ONLY),
+    Def::new("streams.heartbeat.interval.ms", int(1), Some("5000"), "The streams group's heartbeat interval. Must be between group.streams.min.heartbeat.interval.ms and group.streams.max.heartbeat.interval.ms.")
+        .synonyms(named!("group.streams.heartbeat.interval.ms")),
+    Def::new("streams.initial.rebalance.delay.ms", int(0), Some("3000"), "How long an empty streams group waits for more members before it assigns tasks.")
+        .synonyms(named!("group.streams.initial.rebalance.delay.ms")),
+    Def::new("streams.num.standby.replicas", int(0), Some("0"), "Standby replicas for each stateful task. At most group.streams.max.standby.replicas.")
+        .synonyms(named!("group.streams.num.standby.replicas")),
+    Def::new("streams.rack.aware.assignment.tags", Kind::List(&[]), Some(""), "Client tags across which the replicas of a task are spread.")
+        .synonyms(named!("group.streams.rack.aware.assignment.tags")),
+    Def::new("streams.session.timeout.ms", int(1), Some("45000"), "The streams group's session timeout. Must be between group.streams.min.session.timeout.ms and group.streams.max.session.timeout.ms.")
+        .synonyms(named!("group.streams.session.timeout.ms")),
 ];

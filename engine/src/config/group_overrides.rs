@@ -47,6 +47,8 @@ pub fn alter(
     let current =
         |def: &'static def::Def| overrides.get(def.name).cloned().unwrap_or_else(|| inherited(def, broker).0);
     let altered = alter::apply(overrides, ops, |name, value| def::find(DEFS, name, value), &current)?;
+    broker.groups.share.check_overrides(overrides, &altered)?;
+    broker.groups.streams.check_overrides(overrides, &altered)?;
     let consumer = &broker.groups.consumer;
     let ms = |name: &str, inherited: Duration| {
         let set = altered.get(name).and_then(|value| value.parse().ok());

@@ -7,6 +7,7 @@
 //! - [`topic`] resolves topic overrides into [`TopicSettings`].
 //! - [`broker`] resolves the broker's configuration into [`BrokerSettings`].
 //! - [`group_overrides`] resolves consumer group overrides into [`GroupOverrides`].
+//! - [`client_metrics`] parses client metrics subscriptions.
 //!
 //! Invariants:
 //! - An unknown name is rejected with a suggestion, except where newer clients and tools may legitimately send
@@ -19,6 +20,7 @@ mod alter;
 pub mod broker;
 mod broker_defs;
 mod cleaner;
+pub mod client_metrics;
 mod connection_limits;
 mod def;
 mod describe;
@@ -30,6 +32,7 @@ pub mod group_overrides;
 mod ignored_defs;
 mod inherit;
 mod interbroker_security;
+mod iso_duration;
 mod layers;
 mod listener;
 mod liveness;
@@ -40,7 +43,10 @@ mod roles;
 mod security;
 mod security_defs;
 mod security_values;
+mod share;
+mod share_defs;
 mod store_reload;
+mod streams;
 mod suggest;
 mod tables;
 #[cfg(test)]
@@ -67,6 +73,8 @@ pub use security::{
     TlsSettings, TokenSettings,
 };
 pub use security_values::listener_protocol;
+pub use share::{ShareGroupConfig, ShareOffsetReset, ShareSettings};
+pub use streams::{StreamsGroupConfig, StreamsSettings};
 pub use topic::{Cleanup, TopicSettings};
 pub use transaction::TransactionSettings;
 

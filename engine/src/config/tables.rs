@@ -5,13 +5,20 @@ use std::sync::LazyLock;
 use super::def::{self, ConfigError, Def};
 use super::{
     broker_defs, connection_limits, ignored_defs, plugin_defs, ringlog_defs, security_defs, security_values,
-    suggest,
+    share_defs, streams, suggest,
 };
 
 /// What each table holds: settings of Kafka that work here, those of security among them, that change nothing, and that would
 /// promise what does not exist; settings of our own.
-const TABLES: [&[Def]; 5] =
-    [broker_defs::DEFS, security_defs::DEFS, ignored_defs::DEFS, plugin_defs::DEFS, ringlog_defs::DEFS];
+const TABLES: [&[Def]; 7] = [
+    broker_defs::DEFS,
+    security_defs::DEFS,
+    share_defs::DEFS,
+    streams::DEFS,
+    ignored_defs::DEFS,
+    plugin_defs::DEFS,
+    ringlog_defs::DEFS,
+];
 
 static ALL: LazyLock<Vec<&'static Def>> = LazyLock::new(|| {
     let mut all: Vec<&Def> = TABLES.into_iter().flatten().collect();

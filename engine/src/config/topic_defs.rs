@@ -83,9 +83,8 @@ pub const DEFS: &[Def] = &[
         "errors.deadletterqueue.group.enable",
         Kind::Bool,
         Some("false"),
-        "Marks a topic as a dead-letter queue of share groups.",
-    )
-    .support(Support::NoEffect("share groups are not supported")),
+        "Whether share groups may write their dead letters to this topic.",
+    ),
     Def::new(
         "file.delete.delay.ms",
         LONG,

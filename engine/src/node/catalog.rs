@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::process::Node;
 use crate::base::{PartitionKey, SharedMap, TopicId};
-use crate::config::{BrokerSettings, ConfigError, TopicSettings, topic};
+use crate::config::{BrokerSettings, ConfigError, ShareGroupConfig, TopicSettings, topic};
 use crate::group::partition_of;
 use crate::metadata::{ConfigResource, Image, Partition, Topic};
 use crate::partition::HostedPartition;
@@ -135,6 +135,12 @@ impl Catalog {
         let partitions = &self.topic(topic)?.topic.partitions;
         let partition = partition_of(id, partitions.len() as i32);
         Some((partition, &partitions[partition as usize]))
+    }
+
+    /// The effective settings of a share group.
+    #[must_use]
+    pub fn share_config(&self, group: &str) -> ShareGroupConfig {
+        self.broker.groups.share.resolve(self.image.group_configs().get(group))
     }
 
     /// A topic by name.

@@ -119,12 +119,22 @@ impl<R: Runtime> Core<R> {
                         queries,
                     ));
                 }
+                Ok(RpcMessage::ShareState { request_id, partition, requests }) => {
+                    let client = self.share_state.clone();
+                    self.runtime.spawn(client.handle_requests((from, core), request_id, partition, requests));
+                }
+                Ok(RpcMessage::AppendDeadLetters { request_id, key, batch }) => {
+                    let writer = self.dead_letters.clone();
+                    self.runtime.spawn(writer.handle_append((from, core), request_id, key, batch));
+                }
                 Ok(RpcMessage::QueryStatus { request_id, query }) => {
                     self.runtime.spawn(self.status.clone().handle_query((from, core), request_id, query));
                 }
                 Ok(
                     response @ (RpcMessage::VerifyTxnResponse { request_id, .. }
                     | RpcMessage::LagResults { request_id, .. }
+                    | RpcMessage::ShareStateResponse { request_id, .. }
+                    | RpcMessage::AppendDeadLettersResponse { request_id, .. }
                     | RpcMessage::StatusReport { request_id, .. }
                     | RpcMessage::WriteMarkersResponse { request_id, .. }),
                 ) => {

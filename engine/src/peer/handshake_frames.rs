@@ -52,7 +52,7 @@ pub struct ProtocolVersions {
 impl ProtocolVersions {
     /// The versions that this build supports. Version 2 adds metadata for users, ACLs, quotas and delegation tokens.
     pub const SUPPORTED: ProtocolVersions =
-        ProtocolVersions { first: 1, last: ProtocolVersions::CLUSTER_OPERATIONS };
+        ProtocolVersions { first: 1, last: ProtocolVersions::SHARE_GROUPS };
 
     /// The first version in which a follower can copy closed segments as whole files.
     pub const CLOSED_SEGMENTS: u8 = 3;
@@ -66,6 +66,9 @@ impl ProtocolVersions {
 
     /// The first version with several log directories, dedicated controllers, and queries for lag and broker status.
     pub const CLUSTER_OPERATIONS: u8 = 6;
+
+    /// The first version with messages for share group state and dead letters.
+    pub const SHARE_GROUPS: u8 = 7;
 
     /// Returns the newest version in both ranges, or `None` if they do not overlap.
     pub(super) fn negotiate(self, other: ProtocolVersions) -> Option<u8> {

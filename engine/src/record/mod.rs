@@ -34,7 +34,7 @@ mod streaming;
 #[cfg(test)]
 mod tests;
 mod validate;
-mod varint;
+pub(crate) mod varint;
 
 pub use build::BatchBuilder;
 pub use codec::{Compression, InflateError, compress, inflate};

@@ -2,7 +2,7 @@
 
 /// Why a number could not be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum VarintError {
+pub(crate) enum VarintError {
     /// The bytes ended inside it.
     Truncated,
     /// It has more bits than its type.
@@ -24,7 +24,7 @@ pub(super) fn take_i32(bytes: &mut &[u8]) -> Result<i32, VarintError> {
 
 /// Takes an i64 (at most 10 bytes) off the front.
 #[inline]
-pub(super) fn take_i64(bytes: &mut &[u8]) -> Result<i64, VarintError> {
+pub(crate) fn take_i64(bytes: &mut &[u8]) -> Result<i64, VarintError> {
     let raw = match take_short(bytes) {
         Some(raw) => u64::from(raw),
         None => take(bytes, 10)?,
@@ -81,7 +81,7 @@ fn take(bytes: &mut &[u8], max: usize) -> Result<u64, VarintError> {
 }
 
 /// Appends a number.
-pub(super) fn put(out: &mut Vec<u8>, n: i64) {
+pub(crate) fn put(out: &mut Vec<u8>, n: i64) {
     let mut raw = zigzag(n);
     while raw >= 0x80 {
         out.push(raw as u8 | 0x80);

@@ -1,5 +1,7 @@
 //! Tests of setting definitions, precedence and dynamic changes.
 
+mod share;
+
 mod cluster;
 mod listeners;
 mod security;

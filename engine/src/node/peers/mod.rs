@@ -35,5 +35,6 @@ pub(crate) mod queues;
 mod request;
 mod rpc_codec;
 pub(crate) mod rpc_message;
+mod share_codec;
 pub(super) mod startup_status;
 pub(crate) mod transport;

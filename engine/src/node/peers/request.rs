@@ -57,7 +57,8 @@ impl<R: Runtime> PeerRpc<R> {
         self.context.call(self, CoreId(0), relay).await
     }
 
-    /// Sends a monitoring query like [`Self::request`]. Also returns `None` if the broker is too old to understand it.
+    /// Sends a monitoring or share group request like [`Self::request`]. Also returns `None` if the broker is too old for
+    /// monitoring queries. The metadata version ensures that it understands share groups.
     pub(in crate::node) async fn query(
         &self,
         to: NodeId,

@@ -10,6 +10,7 @@ use super::rpc_message::{
     INITIAL_CAPACITY, ProposalResult, QuorumDescription, REPLICATE, RpcMessage, VerifyTxnRequest,
     VerifyTxnResponse,
 };
+use super::share_codec::{put_requests, put_results, take_dead_letters, take_requests, take_results};
 use crate::base::{LeaderEpoch, NodeId};
 use crate::io::Address;
 use crate::metadata::bytes::{Malformed, Reader, put_list, put_string};
@@ -86,6 +87,24 @@ impl RpcMessage {
             RpcMessage::StatusReport { request_id, report } => {
                 put(43, &[*request_id]);
                 put_payload(&mut out, report);
+            }
+            RpcMessage::ShareState { request_id, partition, requests } => {
+                put(44, &[*request_id]);
+                out.extend_from_slice(&partition.to_be_bytes());
+                put_requests(&mut out, requests);
+            }
+            RpcMessage::ShareStateResponse { request_id, results } => {
+                put(45, &[*request_id]);
+                put_results(&mut out, results);
+            }
+            RpcMessage::AppendDeadLetters { request_id, key, batch } => {
+                put(46, &[*request_id]);
+                put_key(&mut out, *key);
+                out.extend_from_slice(batch);
+            }
+            RpcMessage::AppendDeadLettersResponse { request_id, code } => {
+                put(47, &[*request_id]);
+                out.extend_from_slice(&code.code().to_be_bytes());
             }
             RpcMessage::Audit(events) => {
                 put(21, &[]);
@@ -361,6 +380,20 @@ impl RpcMessage {
             41 => Ok(RpcMessage::LagResults { request_id: r.u64()?, results: take_lag_results(r)? }),
             42 => Ok(RpcMessage::QueryStatus { request_id: r.u64()?, query: take_payload(bytes, r)? }),
             43 => Ok(RpcMessage::StatusReport { request_id: r.u64()?, report: take_payload(bytes, r)? }),
+            44 => Ok(RpcMessage::ShareState {
+                request_id: r.u64()?,
+                partition: r.i32()?,
+                requests: take_requests(r)?,
+            }),
+            45 => Ok(RpcMessage::ShareStateResponse { request_id: r.u64()?, results: take_results(r)? }),
+            46 => {
+                let (request_id, key) = (r.u64()?, take_key(&mut r)?);
+                Ok(RpcMessage::AppendDeadLetters { request_id, key, batch: take_dead_letters(bytes, r)? })
+            }
+            47 => {
+                let (request_id, code) = (r.u64()?, take_code(&mut r)?);
+                r.end().map(|()| RpcMessage::AppendDeadLettersResponse { request_id, code })
+            }
             21 => {
                 let events = r.list(EVENT_BYTES_MIN, |r| {
                     let (time_ms, bytes) = (r.i64()?.max(0), r.u32()? as usize);
@@ -395,8 +428,30 @@ mod tests {
 
     use super::*;
     use crate::base::{Offset, PartitionKey, TopicId};
+    use crate::group::ShareStateError::{Fenced, Full, StaleLeaderEpoch, Unavailable, UnknownGroup};
+    use crate::group::ShareStateOperation::{Claim, Write};
+    use crate::group::{ShareStateRequest, StoredShareState};
     use crate::metadata::MetadataRecord;
     use crate::node::peers::lag_query::{FirstUnread, LagQuery, LagResult};
+    use crate::record::{BatchBuilder, Codec};
+    use crate::share::ShareSnapshot;
+
+    fn share_messages(key: PartitionKey) -> [RpcMessage; 4] {
+        let (snapshot, leader_epoch) = (ShareSnapshot::starting_at(Offset(300)), LeaderEpoch(4));
+        let stored = |leader_epoch| Ok(Some(StoredShareState { snapshot: snapshot.clone(), leader_epoch }));
+        let mut results = vec![Ok(None), stored(None), stored(Some(leader_epoch))];
+        results.extend([Fenced, StaleLeaderEpoch, UnknownGroup, Full, Unavailable].map(Err));
+        let request = |operation| ShareStateRequest { group: "g".into(), key, owner: Uuid::max(), operation };
+        let requests = [Claim { leader_epoch }, Write { sequence: 8, snapshot }].map(request).into();
+        let mut batch = BatchBuilder::new(Codec::None);
+        batch.push(1, None, None, &[]);
+        [
+            RpcMessage::ShareState { request_id: 1, partition: 7, requests },
+            RpcMessage::ShareStateResponse { request_id: 1, results },
+            RpcMessage::AppendDeadLetters { request_id: 2, key, batch: batch.finish().into() },
+            RpcMessage::AppendDeadLettersResponse { request_id: 2, code: ErrorCode::NotEnoughReplicas },
+        ]
+    }
 
     #[test]
     fn messages_round_trip_and_truncated_ones_are_rejected() {
@@ -474,6 +529,7 @@ mod tests {
         ];
         messages.extend([false, true].map(|is_slow| RpcMessage::DiskProblem { is_slow }));
         messages.extend(verdicts.map(|verdict| RpcMessage::ProposeResponse { request_id: 4, verdict }));
+        messages.extend(share_messages(key));
         for message in messages {
             let bytes = message.encode();
             assert_eq!(RpcMessage::decode(&bytes), Ok(message.clone()));

@@ -28,8 +28,12 @@
 //! | 35, 36 | `VerifyLog`, `LogVerified` | see [`VerifyLogRequest`]; between any cores, from protocol version 4 |
 //! | 40, 41 | `QueryLag`, `LagResults` | u64 request id · list of [queries or results](super::lag_query); between any cores, from protocol version 6 |
 //! | 42, 43 | `QueryStatus`, `StatusReport` | u64 request id · u32 length, bytes; from protocol version 6 |
+//! | 44 | `ShareState` | u64 request id · i32 `__consumer_offsets` partition · list of [requests](super::share_codec) |
+//! | 45 | `ShareStateResponse` | u64 request id · list of [results](super::share_codec) |
+//! | 46 | `AppendDeadLetters` | u64 request id · topic uuid, i32 partition · one record batch |
+//! | 47 | `AppendDeadLettersResponse` | u64 request id · i16 error code |
 //!
-//! Messages 17 to 20 go between any cores from protocol version 5.
+//! Messages 17 to 20 go between any cores from protocol version 5. So do 44 to 47, which need version 7.
 //!
 //! Proposal results: 1 committed, 2 stale, 3 not the leader, 4 in doubt, 5 refused.
 
@@ -40,6 +44,7 @@ use super::lag_query::{LagQuery, LagResult};
 use super::log_report::LogReports;
 use crate::base::{NodeId, PartitionKey};
 use crate::controller::EpochAndLogEnd;
+use crate::group::{ShareStateRequest, ShareStateResult};
 use crate::io::Address;
 use crate::metadata::{MetadataProgress, MetadataRecord, Position, ReplicaKey};
 use crate::quorum::{CommittedMetadata, RaftMessage};
@@ -135,6 +140,14 @@ pub enum RpcMessage {
     QueryStatus { request_id: u64, query: Bytes },
     /// The response to a `QueryStatus`. It is empty if the sender is starting or busy.
     StatusReport { request_id: u64, report: Bytes },
+    /// Claims or writes share state at the coordinator of a `__consumer_offsets` partition.
+    ShareState { request_id: u64, partition: i32, requests: Vec<ShareStateRequest> },
+    /// The results of a `ShareState` in request order, or none if the coordinator is unavailable.
+    ShareStateResponse { request_id: u64, results: Vec<ShareStateResult> },
+    /// Asks the leader of a dead-letter partition to append a batch.
+    AppendDeadLetters { request_id: u64, key: PartitionKey, batch: Bytes },
+    /// The result of an `AppendDeadLetters`. Success means that the batch is committed.
+    AppendDeadLettersResponse { request_id: u64, code: ErrorCode },
     /// Forwards audit events to the leader of the audit topic.
     Audit(Vec<AuditEvent>),
 }

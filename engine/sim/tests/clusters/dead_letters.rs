@@ -1,0 +1,101 @@
+//! Dead-letter topics of share groups (KIP-1191).
+
+use sim::share_session::{ACCEPT, REJECT, RELEASE, ack};
+use wire::ErrorCode;
+use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};
+
+use crate::cluster::{BROKERS, Cluster, SETTLED, id};
+use crate::share_client::{ShareConsumer, coordinator, eventually, set_group_configs};
+
+const SOURCE: &str = "jobs";
+const TARGET: &str = "dlq.jobs";
+
+fn create_on(cluster: &Cluster, machine: usize, name: &'static str, enabled: &'static str) {
+    let topic = Topic {
+        name,
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: vec![ReplicaAssignment { partition_index: 0, broker_ids: vec![id(machine)] }],
+        configs: vec![TopicConfig { name: "errors.deadletterqueue.group.enable", value: Some(enabled) }],
+    };
+    assert_eq!(cluster.create_as(0, topic), ErrorCode::None);
+}
+
+/// A cluster with three records on machine 0.
+fn start(brokers: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
+    let settings = [settings, &[("offsets.topic.num.partitions", "1")]].concat();
+    let cluster = Cluster::found_with(1191, (brokers, brokers), &settings);
+    create_on(&cluster, 0, SOURCE, "false");
+    coordinator(&cluster, "workers");
+    for text in ["a", "b", "c"] {
+        eventually(&cluster, "an append", || cluster.produce(SOURCE, text));
+    }
+    cluster
+}
+
+/// A member of a new group that has acquired all records.
+fn acquire_all(cluster: &Cluster, group: &str, target: &str, copies: &str) -> ShareConsumer {
+    let configs = [
+        ("share.auto.offset.reset", "earliest"),
+        ("share.delivery.count.limit", "2"),
+        ("errors.deadletterqueue.topic.name", target),
+        ("errors.deadletterqueue.copy.record.enable", copies),
+    ];
+    assert_eq!(set_group_configs(cluster, group, &configs), ErrorCode::None);
+    let mut consumer = ShareConsumer::new(cluster, group, "first", SOURCE);
+    let mut acquired = 0;
+    eventually(cluster, "all records", || {
+        acquired += consumer.fetch(cluster, &[]).deliveries().len();
+        (acquired == 3).then_some(())
+    });
+    consumer
+}
+
+fn settled_values(cluster: &Cluster, topic: &'static str) -> Vec<String> {
+    cluster.universe.pass(SETTLED);
+    cluster.consume(topic).into_iter().map(|(_, value)| value).collect()
+}
+
+#[test]
+fn dead_letters_survive_an_offline_topic_and_a_crash_of_the_source_leader() {
+    let mut cluster = start(BROKERS, &[]);
+    create_on(&cluster, 1, TARGET, "true");
+    let mut consumer = acquire_all(&cluster, "workers", TARGET, "true");
+    cluster.kill(1);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(consumer.acknowledge(&cluster, &[(0..=2, vec![REJECT, ACCEPT, RELEASE])]), ErrorCode::None);
+    assert_eq!(consumer.fetch(&cluster, &[]).deliveries(), [(2, 2)]);
+    assert_eq!(consumer.acknowledge(&cluster, &[ack(2..=2, RELEASE)]), ErrorCode::None);
+    cluster.universe.pass(SETTLED);
+
+    drop(consumer);
+    cluster.crash(0);
+    cluster.start_all();
+    cluster.universe.pass(SETTLED);
+    let mut consumer = ShareConsumer::new(&cluster, "workers", "second", SOURCE);
+    assert_eq!(consumer.fetch(&cluster, &[]).deliveries(), []);
+    assert_eq!(settled_values(&cluster, TARGET), ["a", "c"]);
+}
+
+#[test]
+fn a_missing_topic_is_created_if_permitted_and_contents_are_copied_only_on_request() {
+    let cluster = start(1, &[("errors.deadletterqueue.auto.create.topics.enable", "true")]);
+    let mut consumer = acquire_all(&cluster, "workers", TARGET, "false");
+    assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=1, REJECT)]), ErrorCode::None);
+    assert_eq!(settled_values(&cluster, TARGET), ["", ""]);
+}
+
+#[test]
+fn a_topic_must_exist_opt_in_and_have_the_prefix() {
+    let cluster = start(1, &[]);
+    create_on(&cluster, 0, "dlq.disabled", "false");
+    create_on(&cluster, 0, "payments", "true");
+    for target in ["dlq.disabled", "payments", "dlq.missing"] {
+        let mut consumer = acquire_all(&cluster, &format!("to-{target}"), target, "true");
+        assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=2, REJECT)]), ErrorCode::None);
+    }
+    assert!(settled_values(&cluster, "dlq.disabled").is_empty() && cluster.consume("payments").is_empty());
+    let cores = &cluster.nodes[0].as_ref().expect("the broker is running").cores;
+    assert!(cores[0].catalog().topic("dlq.missing").is_none());
+    assert_eq!(cores.iter().map(|core| core.counters.share_dead_letters_dropped.get()).sum::<u64>(), 9);
+}

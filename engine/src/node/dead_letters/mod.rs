@@ -1,0 +1,12 @@
+//! Writes the records that a share group has given up on to its dead-letter topic (KIP-1191).
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `writer` | Reads the original records, and appends the dead letters locally or through another broker |
+//! | `topic` | Validates the dead-letter topic, and creates it if permitted |
+//!
+//! A record is finished only after its dead letter is committed, so a failure can duplicate a dead letter but not lose
+//! it. As in Kafka, a misconfigured topic does not block the group: its dead letters are dropped with an error.
+
+mod topic;
+pub(super) mod writer;

@@ -1,0 +1,66 @@
+//! Finds or creates a share group's dead-letter topic.
+
+use std::rc::Rc;
+
+use crate::controller::{ControllerContext, CreateTopic, check_topic_name, create_topics};
+use crate::io::Runtime;
+use crate::node::catalog::{Catalog, TopicEntry};
+use crate::node::context::CoreContext;
+use crate::node::quorum::client::QuorumClient;
+use crate::node::quorum::requested_change::ChangeTimeout;
+
+/// The broker writes dead letters without an ACL check, so a topic has to opt in with this setting.
+const ENABLE: &str = "errors.deadletterqueue.group.enable";
+
+/// Why dead letters were not written.
+pub(super) enum DeadLetterError {
+    /// Another attempt may succeed.
+    Retriable(String),
+    /// Every attempt fails until an operator changes the configuration.
+    Misconfigured(&'static str),
+}
+
+pub(super) async fn find_or_create<R: Runtime>(
+    context: &CoreContext<R>,
+    metadata: &Rc<QuorumClient<R>>,
+    name: &str,
+) -> Result<Rc<TopicEntry>, DeadLetterError> {
+    if let Some(entry) = find(&context.catalog(), name)? {
+        return Ok(entry);
+    }
+    let configs = vec![(ENABLE.to_owned(), Some("true".to_owned()))];
+    let topics = [CreateTopic { configs, ..CreateTopic::with_defaults(name) }];
+    let (cores, id) = (context.node.cores, context.runtime.random_id());
+    let created = metadata.change_metadata_within(ChangeTimeout::AUTO_CREATE, move |catalog| {
+        let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
+        let decision = create_topics(context, &topics, false, || id);
+        (decision.records, decision.replies)
+    });
+    let failure = match created.await {
+        Ok(replies) => replies.into_iter().find_map(Result::err).map(|refused| refused.to_string()),
+        Err(error) => Some(error.to_string()),
+    };
+    // Even if this attempt failed, the leader of another partition may have created the topic.
+    find(&context.catalog(), name)?.ok_or_else(|| {
+        DeadLetterError::Retriable(failure.unwrap_or_else(|| "the topic is being created".to_owned()))
+    })
+}
+
+/// Returns `None` if the topic is missing and may be created.
+fn find(catalog: &Catalog, name: &str) -> Result<Option<Rc<TopicEntry>>, DeadLetterError> {
+    let settings = &catalog.broker().groups.share;
+    let is_enabled = |entry: &TopicEntry| {
+        entry.topic.configs.get(ENABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    };
+    let reason = match catalog.topic(name) {
+        _ if name.starts_with("__") || check_topic_name(name).is_err() => "the topic name is invalid",
+        _ if !name.starts_with(&settings.dead_letter_prefix) => {
+            "the topic name must start with errors.deadletterqueue.topic.name.prefix"
+        }
+        Some(entry) if is_enabled(entry) => return Ok(Some(entry.clone())),
+        Some(_) => "the topic needs errors.deadletterqueue.group.enable=true",
+        None if settings.creates_dead_letter_topics => return Ok(None),
+        None => "the topic does not exist; create it with errors.deadletterqueue.group.enable=true",
+    };
+    Err(DeadLetterError::Misconfigured(reason))
+}

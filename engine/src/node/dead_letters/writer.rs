@@ -1,0 +1,251 @@
+//! Builds dead letters on the core of their source partition, and appends them at the dead-letter topic's leader.
+
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use wire::ErrorCode;
+
+use super::topic::{DeadLetterError, find_or_create};
+use crate::base::{Offset, PartitionKey};
+use crate::config::BATCH_BYTES_MAX;
+use crate::io::Runtime;
+use crate::node::context::CoreContext;
+use crate::node::errors;
+use crate::node::peers::queues::{PeerCore, PeerRpc};
+use crate::node::peers::rpc_message::RpcMessage;
+use crate::node::quorum::client::QuorumClient;
+use crate::node::replicas::state::ReplicaManager;
+use crate::node::sync::local_lock::LocalLock;
+use crate::shard::{AppendError, FetchError, Shard};
+use crate::share::{DeadLetterBatch, DeadLetterContext, DeadLetterRange};
+
+/// A retry after this timeout may duplicate dead letters, so it is as long as a producer's request timeout.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How much of the source partition one attempt reads.
+const READ_BYTES: usize = 256 << 10;
+
+/// The most writes in flight per core, each of which holds one batch in memory.
+const WRITES_MAX: usize = 8;
+
+/// Writes dead letters for the share partitions of one core.
+pub(in crate::node) struct DeadLetterWriter<R: Runtime> {
+    context: Rc<CoreContext<R>>,
+    shard: Shard<R::Disk>,
+    peers: Rc<PeerRpc<R>>,
+    metadata: Rc<QuorumClient<R>>,
+    replicas: Rc<ReplicaManager<R>>,
+    writing: [LocalLock; WRITES_MAX],
+    /// Held while original records are in memory, because one batch can be very large once decompressed.
+    copying: LocalLock,
+}
+
+impl<R: Runtime> DeadLetterWriter<R> {
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        shard: &Shard<R::Disk>,
+        peers: &Rc<PeerRpc<R>>,
+        metadata: &Rc<QuorumClient<R>>,
+        replicas: &Rc<ReplicaManager<R>>,
+    ) -> Rc<Self> {
+        context.register(DeadLetterWriter {
+            context: context.clone(),
+            shard: shard.clone(),
+            peers: peers.clone(),
+            metadata: metadata.clone(),
+            replicas: replicas.clone(),
+            writing: Default::default(),
+            copying: LocalLock::default(),
+        })
+    }
+
+    /// Writes one batch of dead letters for a partition on this core, and returns the offsets that can now be
+    /// archived. If there are none, the caller should retry after a delay.
+    pub(in crate::node) async fn write(
+        self: &Rc<Self>,
+        group: &str,
+        source: PartitionKey,
+        pending: &[DeadLetterRange],
+    ) -> Vec<Range<Offset>> {
+        let _writing = self.writing[source.index as usize % WRITES_MAX].lock().await;
+        let all: Vec<_> = pending.iter().map(|range| range.offsets.clone()).collect();
+        let dead_letter_topic = self.context.catalog().share_config(group).dead_letter_topic;
+        let Some(dead_letter_topic) = dead_letter_topic.filter(|_| !all.is_empty()) else { return all };
+        let error = match Box::pin(self.write_batch(group, source, pending, &dead_letter_topic)).await {
+            Ok(written) => {
+                self.context.counters.share_dead_letters.add(record_count(&written));
+                return written;
+            }
+            Err(error) => error,
+        };
+        if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+            let (topic, partition, offset) = (self.context.topic_name(source), source.index, all[0].start.0);
+            match &error {
+                DeadLetterError::Retriable(reason) => tracing::warn!(
+                    group,
+                    topic,
+                    partition,
+                    dead_letter_topic,
+                    suppressed,
+                    "failed to write dead letters; retrying: {reason}"
+                ),
+                DeadLetterError::Misconfigured(reason) => tracing::error!(
+                    group,
+                    topic,
+                    partition,
+                    offset,
+                    dead_letter_topic,
+                    suppressed,
+                    "dropped dead letters: {reason}"
+                ),
+            }
+        }
+        if matches!(error, DeadLetterError::Retriable(_)) {
+            return Vec::new();
+        }
+        self.context.counters.share_dead_letters_dropped.add(record_count(&all));
+        all
+    }
+
+    async fn write_batch(
+        self: &Rc<Self>,
+        group: &str,
+        source: PartitionKey,
+        pending: &[DeadLetterRange],
+        dead_letter_topic: &str,
+    ) -> Result<Vec<Range<Offset>>, DeadLetterError> {
+        let entry = find_or_create(&self.context, &self.metadata, dead_letter_topic).await?;
+        let retriable = |code: ErrorCode| DeadLetterError::Retriable(format!("{code:?}"));
+        let context = DeadLetterContext {
+            group: group.to_owned(),
+            topic: self.context.topic_name(source).ok_or_else(|| retriable(ErrorCode::UnknownTopicId))?,
+            partition: source.index,
+            now: self.context.now().wall,
+            batch_bytes_max: entry
+                .settings
+                .max_message_bytes
+                .min(entry.settings.segment_bytes)
+                .min(BATCH_BYTES_MAX) as usize,
+        };
+        let batch = if self.context.catalog().share_config(group).dead_letter_copies {
+            let built = self.build_with_copies(context, source, pending.to_vec()).await;
+            built.map_err(|error| DeadLetterError::Retriable(error.to_string()))?
+        } else {
+            DeadLetterBatch::build(&context, pending, &[])
+        };
+        let batch =
+            batch.ok_or(DeadLetterError::Misconfigured("the topic's max.message.bytes is too small"))?;
+        let target =
+            PartitionKey { topic: entry.topic.id, index: source.index % entry.topic.partitions.len() as i32 };
+        match self.append(target, batch.bytes.into()).await {
+            ErrorCode::None => Ok(batch.offsets),
+            code => Err(retriable(code)),
+        }
+    }
+
+    async fn build_with_copies(
+        &self,
+        context: DeadLetterContext,
+        source: PartitionKey,
+        mut pending: Vec<DeadLetterRange>,
+    ) -> Result<Option<DeadLetterBatch>, FetchError> {
+        let _copying = self.copying.lock().await;
+        let (first, mut originals) = (pending[0].offsets.start, Vec::new());
+        match self.shard.read(source, first, READ_BYTES, true).await {
+            Ok(fetched) if fetched.bytes == 0 => return Err(FetchError::HighWatermarkUnknown),
+            Ok(fetched) => fetched.slices.iter().for_each(|slice| originals.extend_from_slice(slice)),
+            Err(FetchError::OutOfRange(bounds)) if first < bounds.log_start => {
+                keep_below(&mut pending, bounds.log_start)
+            }
+            Err(FetchError::Quarantined(range)) if first < range.end => keep_below(&mut pending, range.end),
+            Err(error) => return Err(error),
+        }
+        let batch =
+            self.context.runtime.aside(move || DeadLetterBatch::build(&context, &pending, &originals)).await;
+        if batch.as_ref().is_some_and(|batch| batch.without_copy > 0)
+            && let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
+        {
+            tracing::warn!(
+                topic = self.context.topic_name(source),
+                partition = source.index,
+                suppressed,
+                "writing dead letters with headers only, because the original records are deleted, unreadable or \
+                 larger than the dead-letter topic's max.message.bytes"
+            );
+        }
+        Ok(batch)
+    }
+
+    async fn append(self: &Rc<Self>, key: PartitionKey, batch: Bytes) -> ErrorCode {
+        let leader = self.context.catalog().image().partition(key).and_then(|state| state.leader);
+        let Some(leader) = leader.filter(|leader| *leader != self.context.node.id) else {
+            return self.append_on_this_broker(key, batch).await;
+        };
+        let build = move |request_id| RpcMessage::AppendDeadLetters { request_id, key, batch };
+        match self.peers.query(leader, APPEND_TIMEOUT, build).await {
+            Some(RpcMessage::AppendDeadLettersResponse { code, .. }) => code,
+            _ => ErrorCode::NetworkException,
+        }
+    }
+
+    /// Appends dead letters for another broker.
+    pub(in crate::node) async fn handle_append(
+        self: Rc<Self>,
+        from: PeerCore,
+        request_id: u64,
+        key: PartitionKey,
+        batch: Bytes,
+    ) {
+        let code = self.append_on_this_broker(key, batch).await;
+        let response = RpcMessage::AppendDeadLettersResponse { request_id, code };
+        self.peers.respond(from, APPEND_TIMEOUT, response.encode()).await;
+    }
+
+    async fn append_on_this_broker(self: &Rc<Self>, key: PartitionKey, batch: Bytes) -> ErrorCode {
+        let node = &self.context.node;
+        let core = self
+            .context
+            .catalog()
+            .image()
+            .partition(key)
+            .filter(|state| node.leads(state))
+            .map(|state| node.core_of(state));
+        let Some(core) = core else { return ErrorCode::NotLeaderOrFollower };
+        let append = move |writer: Rc<Self>| async move {
+            let committed = writer.context.runtime.limited(APPEND_TIMEOUT, writer.commit(key, &batch)).await;
+            committed.unwrap_or(ErrorCode::RequestTimedOut)
+        };
+        self.context.call(self, core, append).await
+    }
+
+    /// Appends a batch with the guarantees of `acks=all`.
+    async fn commit(&self, key: PartitionKey, batch: &[u8]) -> ErrorCode {
+        let appended = loop {
+            if self.replicas.is_under_min_isr(key) {
+                return ErrorCode::NotEnoughReplicas;
+            }
+            match self.replicas.append_produced(self.context.now(), key, batch, None) {
+                Ok(appended) => break appended,
+                Err(AppendError::Backpressure) => self.shard.wait_for_capacity().await,
+                Err(error) => return errors::from_append_error(&error),
+            }
+        };
+        if self.shard.until_durable(appended.ticket).await.is_err() {
+            return ErrorCode::KafkaStorageError;
+        }
+        let is_committed =
+            self.shard.replica_log().until_committed(key, appended.leader_epoch, appended.end).await;
+        if is_committed { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower }
+    }
+}
+
+/// Limits an attempt to the records that cannot be read, so that later ones still get their copies.
+fn keep_below(pending: &mut [DeadLetterRange], end: Offset) {
+    pending.iter_mut().for_each(|range| range.offsets.end = range.offsets.end.min(end));
+}
+
+fn record_count(ranges: &[Range<Offset>]) -> u64 {
+    ranges.iter().map(|range| range.end.0.abs_diff(range.start.0)).sum()
+}

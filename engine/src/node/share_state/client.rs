@@ -1,0 +1,156 @@
+//! Batches share state requests by coordinator, and routes them to its broker and core.
+//!
+//! A batch takes the requests of all tasks that are ready to run, and never waits for a timer or an earlier batch.
+//! The coordinator combines concurrent batches into one append, and its fencing makes reordering harmless.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::base::Signal;
+use crate::group::{
+    Coordinator, GroupRequest, GroupResponse, ShareStateError, ShareStateOperation, ShareStateRequest,
+    ShareStateResult,
+};
+use crate::io::Runtime;
+use crate::node::catalog::OFFSETS_TOPIC;
+use crate::node::context::CoreContext;
+use crate::node::coordinators::state::CoordinatorRuntime;
+use crate::node::peers::queues::{PeerCore, PeerRpc};
+use crate::node::peers::rpc_message::RpcMessage;
+
+/// Kafka's default for `share.coordinator.write.timeout.ms`.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A batch is closed at either limit. The count bounds the response to claims, and the size keeps the coordinator's
+/// append below the smallest segment size.
+const BATCH_REQUESTS_MAX: usize = 128;
+const BATCH_BYTES: usize = 256 << 10;
+
+#[derive(Default)]
+struct Batch {
+    requests: RefCell<Vec<ShareStateRequest>>,
+    /// In request order, or empty if the coordinator was unavailable.
+    results: RefCell<Vec<ShareStateResult>>,
+    completed: Signal,
+}
+
+/// Claims and writes share state for the partitions of one core.
+pub(in crate::node) struct ShareStateClient<R: Runtime> {
+    context: Rc<CoreContext<R>>,
+    peers: Rc<PeerRpc<R>>,
+    coordinators: Rc<CoordinatorRuntime<R, Coordinator>>,
+    /// The batch that still accepts requests, and its size, by `__consumer_offsets` partition.
+    open: RefCell<BTreeMap<i32, (Rc<Batch>, usize)>>,
+}
+
+impl<R: Runtime> ShareStateClient<R> {
+    pub(in crate::node) fn new(
+        context: &Rc<CoreContext<R>>,
+        peers: &Rc<PeerRpc<R>>,
+        coordinators: &Rc<CoordinatorRuntime<R, Coordinator>>,
+    ) -> Rc<Self> {
+        context.register(ShareStateClient {
+            context: context.clone(),
+            peers: peers.clone(),
+            coordinators: coordinators.clone(),
+            open: RefCell::default(),
+        })
+    }
+
+    /// Makes one attempt at a request. Dropping the future does not cancel it.
+    pub(in crate::node) async fn call(self: &Rc<Self>, request: ShareStateRequest) -> ShareStateResult {
+        // Such a group ID can be neither stored nor sent.
+        if request.group.len() > i16::MAX as usize {
+            return Err(ShareStateError::UnknownGroup);
+        }
+        let partition = self
+            .context
+            .catalog()
+            .coordinator_partition(OFFSETS_TOPIC, &request.group)
+            .ok_or(ShareStateError::UnknownGroup)?
+            .0;
+        let (batch, index) = self.enqueue(partition, request);
+        let completed = batch.completed.wait();
+        if index == 0 {
+            self.context.runtime.spawn(self.clone().send(partition, batch.clone()));
+        }
+        completed.await;
+        batch.results.borrow().get(index).cloned().unwrap_or(Err(ShareStateError::Unavailable))
+    }
+
+    fn enqueue(&self, partition: i32, request: ShareStateRequest) -> (Rc<Batch>, usize) {
+        let mut open = self.open.borrow_mut();
+        let (batch, bytes) = open.entry(partition).or_default();
+        *bytes += request.group.len();
+        if let ShareStateOperation::Write { snapshot, .. } = &request.operation {
+            *bytes += snapshot.heap_bytes();
+        }
+        let (batch, index) = (batch.clone(), batch.requests.borrow().len());
+        batch.requests.borrow_mut().push(request);
+        if index + 1 >= BATCH_REQUESTS_MAX || *bytes >= BATCH_BYTES {
+            open.remove(&partition);
+        }
+        (batch, index)
+    }
+
+    async fn send(self: Rc<Self>, partition: i32, batch: Rc<Batch>) {
+        // If this closes a newer batch, that one is still sent by its own task.
+        self.open.borrow_mut().remove(&partition);
+        let results = self.route(partition, batch.requests.take()).await;
+        batch.results.replace(results.unwrap_or_default());
+        batch.completed.notify();
+    }
+
+    async fn route(
+        self: &Rc<Self>,
+        partition: i32,
+        requests: Vec<ShareStateRequest>,
+    ) -> Option<Vec<ShareStateResult>> {
+        let leader =
+            self.context.catalog().topic(OFFSETS_TOPIC)?.topic.partitions.get(partition as usize)?.leader?;
+        if leader == self.context.node.id {
+            return self.submit_on_this_broker(partition, requests).await;
+        }
+        let build = move |request_id| RpcMessage::ShareState { request_id, partition, requests };
+        match self.peers.query(leader, TIMEOUT, build).await? {
+            RpcMessage::ShareStateResponse { results, .. } => Some(results),
+            _ => None,
+        }
+    }
+
+    /// Serves a batch from another broker.
+    pub(in crate::node) async fn handle_requests(
+        self: Rc<Self>,
+        from: PeerCore,
+        request_id: u64,
+        partition: i32,
+        requests: Vec<ShareStateRequest>,
+    ) {
+        let results = self.submit_on_this_broker(partition, requests).await.unwrap_or_default();
+        self.peers
+            .respond(from, TIMEOUT, RpcMessage::ShareStateResponse { request_id, results }.encode())
+            .await;
+    }
+
+    async fn submit_on_this_broker(
+        self: &Rc<Self>,
+        partition: i32,
+        requests: Vec<ShareStateRequest>,
+    ) -> Option<Vec<ShareStateResult>> {
+        let core = {
+            let (catalog, node) = (self.context.catalog(), &self.context.node);
+            let state = catalog.topic(OFFSETS_TOPIC)?.topic.partitions.get(partition as usize)?;
+            node.leads(state).then(|| node.core_of(state))?
+        };
+        let submit = move |client: Rc<Self>| async move {
+            let response = client.coordinators.submit(partition, GroupRequest::ShareState(requests));
+            match client.context.runtime.limited(TIMEOUT, response).await?.ok()? {
+                GroupResponse::ShareState(results) => Some(results),
+                other => unreachable!("unexpected response to ShareState: {other:?}"),
+            }
+        };
+        self.context.call(self, core, submit).await
+    }
+}

@@ -1,0 +1,26 @@
+//! The delivery state of a share group in one partition (KIP-932), without any I/O.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `partition` | The state machine: acquisition, acknowledgement, lock expiry and the delivery limit |
+//! | `spans` | The range map of unfinished records |
+//! | `snapshot` | The durable part of the state, and its encoding |
+//! | `dead_letter` | The record batches for a dead-letter topic (KIP-1191) |
+//!
+//! Only unfinished records are tracked. An untracked offset below the end offset is finished, and every offset
+//! from the end offset on has yet to be delivered.
+
+mod dead_letter;
+mod partition;
+mod snapshot;
+mod spans;
+#[cfg(test)]
+mod tests;
+
+pub use dead_letter::{DeadLetterBatch, DeadLetterContext};
+pub use partition::{
+    AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireRequest, AcquiredRange, LogBatch,
+    SharePartition,
+};
+pub use snapshot::{DeadLetterCause, DeadLetterRange, ShareSnapshot, UNFINISHED_RECORDS_MAX};
+pub use spans::LockOwner;

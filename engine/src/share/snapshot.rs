@@ -1,0 +1,172 @@
+//! The durable state of a share group in one partition.
+//!
+//! Every number in the encoding is a zigzag varint:
+//!
+//! ```text
+//! snapshot = range_count range* finished_after
+//! range    = finished_before length delivery_count state
+//! state    = 0 available | 1 rejected | 2 delivery limit reached
+//! ```
+//!
+//! The first `finished_before` counts from offset 0, so it is the start offset.
+
+use std::ops::Range;
+
+use crate::base::{Bug, Offset, planted};
+use crate::record::varint;
+
+/// The most unfinished records of a group in a partition. An acquisition may exceed the group's lock limit (at
+/// most 10,000) to complete a batch, but never this one, which keeps a snapshot below 256 KiB.
+pub const UNFINISHED_RECORDS_MAX: usize = 16_384;
+
+/// Why a record goes to the dead-letter topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DeadLetterCause {
+    /// A member rejected it.
+    Rejected,
+    /// Its last permitted delivery failed.
+    DeliveryLimit,
+}
+
+/// Consecutive records whose dead letters have yet to be written.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DeadLetterRange {
+    /// The offsets in the source partition.
+    pub offsets: Range<Offset>,
+    /// How often each record was delivered.
+    pub delivery_count: i16,
+    /// Why the records will not be delivered again.
+    pub cause: DeadLetterCause,
+}
+
+/// Consecutive unfinished records with the same durable state.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct StoredRange {
+    pub(super) offsets: Range<Offset>,
+    pub(super) delivery_count: i16,
+    pub(super) dead_letter: Option<DeadLetterCause>,
+}
+
+pub(super) fn length(offsets: &Range<Offset>) -> i64 {
+    (offsets.end.0 - offsets.start.0).max(0)
+}
+
+/// Which records a group has finished, and how often the others were delivered. Locks are not included.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ShareSnapshot {
+    /// Ascending, disjoint, non-empty and below `end`.
+    pub(super) unfinished: Vec<StoredRange>,
+    pub(super) end: Offset,
+}
+
+impl ShareSnapshot {
+    /// The state of a group that has finished exactly the records below `start`. A negative offset counts as 0.
+    #[must_use]
+    pub fn starting_at(start: Offset) -> ShareSnapshot {
+        ShareSnapshot { unfinished: Vec::new(), end: start.max(Offset::ZERO) }
+    }
+
+    /// The first unfinished offset.
+    #[must_use]
+    pub fn start_offset(&self) -> Offset {
+        self.unfinished.first().map_or(self.end, |range| range.offsets.start)
+    }
+
+    /// The offset from which no record has any state.
+    #[must_use]
+    pub fn end_offset(&self) -> Offset {
+        self.end
+    }
+
+    /// The number of finished offsets above the start offset.
+    #[must_use]
+    pub fn finished_count(&self) -> i64 {
+        self.end.0 - self.start_offset().0 - self.lag(self.end)
+    }
+
+    /// The number of unfinished offsets below `log_end` (KIP-1226).
+    #[must_use]
+    pub fn lag(&self, log_end: Offset) -> i64 {
+        let log_end = log_end.max(Offset::ZERO);
+        let below = |range: &StoredRange| length(&(range.offsets.start..range.offsets.end.min(log_end)));
+        self.unfinished.iter().map(below).sum::<i64>() + length(&(self.end..log_end))
+    }
+
+    /// The records that are waiting for their dead letters.
+    pub fn dead_letters(&self) -> impl Iterator<Item = DeadLetterRange> + '_ {
+        self.unfinished.iter().filter_map(|range| {
+            let cause = range.dead_letter?;
+            Some(DeadLetterRange {
+                offsets: range.offsets.clone(),
+                delivery_count: range.delivery_count,
+                cause,
+            })
+        })
+    }
+
+    /// The heap memory in use.
+    #[must_use]
+    pub fn heap_bytes(&self) -> usize {
+        size_of_val(self.unfinished.as_slice())
+    }
+
+    /// Discards all state from `end` on, because the log has been truncated there.
+    pub fn truncate(&mut self, end: Offset) {
+        if planted(Bug::KeepTruncatedShareState) {
+            return;
+        }
+        self.end = self.end.min(end.max(Offset::ZERO));
+        self.unfinished.retain_mut(|range| {
+            range.offsets.end = range.offsets.end.min(end);
+            !range.offsets.is_empty()
+        });
+    }
+
+    /// Appends the encoding to `out`.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        varint::put(out, self.unfinished.len() as i64);
+        let mut position = Offset::ZERO;
+        for range in &self.unfinished {
+            let state = match range.dead_letter {
+                None => 0,
+                Some(DeadLetterCause::Rejected) => 1,
+                Some(DeadLetterCause::DeliveryLimit) => 2,
+            };
+            let finished_before = range.offsets.start.0 - position.0;
+            for number in [finished_before, length(&range.offsets), range.delivery_count.into(), state] {
+                varint::put(out, number);
+            }
+            position = range.offsets.end;
+        }
+        varint::put(out, self.end.0 - position.0);
+    }
+
+    /// Returns `None` unless `bytes` is exactly one valid snapshot.
+    #[must_use]
+    pub fn decode(mut bytes: &[u8]) -> Option<ShareSnapshot> {
+        let mut next = || varint::take_i64(&mut bytes).ok().filter(|number| *number >= 0);
+        let (mut unfinished, mut position, mut records) = (Vec::new(), 0i64, 0);
+        for _ in 0..next()? {
+            let start = position.checked_add(next()?)?;
+            position = start.checked_add(next()?)?;
+            records += position - start;
+            if position == start || records > UNFINISHED_RECORDS_MAX as i64 {
+                return None;
+            }
+            let delivery_count = i16::try_from(next()?).ok()?;
+            let dead_letter = match next()? {
+                0 => None,
+                1 => Some(DeadLetterCause::Rejected),
+                2 => Some(DeadLetterCause::DeliveryLimit),
+                _ => return None,
+            };
+            unfinished.push(StoredRange {
+                offsets: Offset(start)..Offset(position),
+                delivery_count,
+                dead_letter,
+            });
+        }
+        let end = Offset(position.checked_add(next()?)?);
+        bytes.is_empty().then_some(ShareSnapshot { unfinished, end })
+    }
+}
