@@ -231,7 +231,7 @@ impl SimNode {
         }
         self.lines.open.borrow_mut().insert(number, line.clone());
         let peer = SocketAddr::from((Ipv4Addr::new(10, 0, 0, 1), number as u16));
-        let client = Client { peer, listener: 0, migrated_at: None, identity: None };
+        let client = Client { peer, listener: 0, migrated_at: None, identity: None, software: None };
         self.world.spawn(serve(self.cores[core].clone(), line.clone(), client));
         Connection { line, correlation: 0 }
     }
@@ -358,7 +358,12 @@ async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<ClientChannel>, client: Clie
                 out.flush();
                 out.until_empty().await;
                 let identity = handler.identity(&session);
-                let client = Client { migrated_at: Some(core.monotonic()), identity, ..client };
+                let client = Client {
+                    migrated_at: Some(core.monotonic()),
+                    identity,
+                    software: handler.software(&session),
+                    ..client
+                };
                 handler
                     .send(home, MigratingConnection { socket: Socket(line.number), client, received: frame });
                 return;
@@ -379,7 +384,8 @@ async fn serve(core: Rc<Core<SimRuntime>>, line: Rc<ClientChannel>, client: Clie
     }
 }
 
-/// A client's end of a connection.
+/// A client's end of a connection. Of several clones, only one may send.
+#[derive(Clone)]
 pub struct Connection {
     line: Rc<ClientChannel>,
     correlation: i32,
@@ -453,6 +459,12 @@ impl Connection {
     #[must_use]
     pub fn correlation(&self) -> i32 {
         self.correlation
+    }
+
+    /// Whether either side has closed the connection, or the broker is stopping or gone.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.line.closed.get().is_some() || self.line.lines.upgrade().is_none_or(|all| all.is_draining.get())
     }
 
     /// Closes the connection from the client's side.

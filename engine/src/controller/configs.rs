@@ -6,7 +6,7 @@ use super::maintenance::is_in_maintenance;
 use super::membership::{PARTITIONS_AT_ONCE, preferred_leader_changes};
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
 use crate::base::NodeId;
-use crate::config::{AlterOp, ConfigError, MAINTENANCE, broker, group_overrides, topic};
+use crate::config::{AlterOp, ConfigError, MAINTENANCE, broker, client_metrics, group_overrides, topic};
 use crate::metadata::{ConfigResource, Image, MetadataRecord};
 
 /// The resource whose configuration a client alters.
@@ -20,6 +20,8 @@ pub enum AlterTarget {
     AllBrokers,
     /// A consumer group, by ID. The group does not have to exist.
     Group(String),
+    /// A client metrics subscription, by name.
+    ClientMetrics(String),
 }
 
 /// The maximum length of the ID of a group with configuration overrides.
@@ -27,6 +29,12 @@ const GROUP_ID_BYTES_MAX: usize = 1024;
 
 /// Once this many groups have configuration overrides, requests to configure further groups are rejected.
 const GROUPS_MAX: usize = 10_000;
+
+/// The maximum number of client metrics subscriptions. Every telemetry request is matched against all of them.
+const SUBSCRIPTIONS_MAX: usize = 256;
+
+/// The maximum length of a subscription's name.
+const SUBSCRIPTION_NAME_BYTES_MAX: usize = 1024;
 
 /// A change to a resource's configuration. Each setting may appear only once.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,6 +82,12 @@ pub struct AlterConfigs {
     pub alteration: Alteration,
 }
 
+/// How many limited resources have a configuration, including those that the current request has added so far.
+struct ResourceCounts {
+    groups: usize,
+    subscriptions: usize,
+}
+
 /// Validates configuration changes and returns their records. Each resource succeeds or fails independently.
 #[must_use]
 pub fn alter_configs(
@@ -86,6 +100,10 @@ pub fn alter_configs(
         *occurrences.entry(&request.target).or_default() += 1;
     }
     let mut records = Vec::new();
+    let mut counts = ResourceCounts {
+        groups: cx.image.group_configs().len(),
+        subscriptions: cx.image.client_metrics().len(),
+    };
     let replies = requests
         .iter()
         .map(|request| {
@@ -95,7 +113,7 @@ pub fn alter_configs(
                     "duplicate resource in the request",
                 ));
             }
-            let changes = alter_one(cx, request)?;
+            let changes = alter_one(cx, request, &mut counts)?;
             if !validate_only {
                 records.extend(changes);
             }
@@ -124,6 +142,7 @@ fn leaders_after_maintenance(before: &Image, changes: &[MetadataRecord]) -> Vec<
 fn alter_one(
     cx: ControllerContext<'_>,
     request: &AlterConfigs,
+    counts: &mut ResourceCounts,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
     let mut seen = BTreeSet::new();
     let names = request.alteration.names();
@@ -132,7 +151,10 @@ fn alter_one(
         return Err(ControllerError::new(ControllerErrorKind::InvalidRequest, message));
     }
     let resource = match &request.target {
-        AlterTarget::Group(group) => return alter_group(cx, group, &request.alteration),
+        AlterTarget::Group(group) => return alter_group(cx, group, &request.alteration, &mut counts.groups),
+        AlterTarget::ClientMetrics(name) => {
+            return alter_subscription(cx.image, name, &request.alteration, &mut counts.subscriptions);
+        }
         AlterTarget::Topic(name) => match cx.image.topic(name) {
             Some(topic) => ConfigResource::Topic(topic.id),
             None => {
@@ -182,6 +204,7 @@ fn alter_group(
     cx: ControllerContext<'_>,
     group: &str,
     alteration: &Alteration,
+    count: &mut usize,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
     if group.is_empty() {
         return Err(ControllerError::new(
@@ -194,16 +217,49 @@ fn alter_group(
         return Err(ControllerError::new(ControllerErrorKind::InvalidRequest, message));
     }
     let empty = BTreeMap::new();
-    let groups = cx.image.group_configs();
-    let old = groups.get(group).unwrap_or(&empty);
-    if old.is_empty() && groups.len() >= GROUPS_MAX {
-        let message = format!("the limit of {GROUPS_MAX} groups with configuration overrides is reached");
-        return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
-    }
+    let old = cx.image.group_configs().get(group).unwrap_or(&empty);
     let new = group_overrides::alter(old, &alteration.ops(old), cx.settings)?;
+    if old.is_empty() && !new.is_empty() {
+        if *count >= GROUPS_MAX {
+            let message = format!("the limit of {GROUPS_MAX} groups with configuration overrides is reached");
+            return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
+        }
+        *count += 1;
+    }
     let group = || group.to_owned();
     let set = |name, value| MetadataRecord::GroupConfigSet { group: group(), name, value };
     Ok(difference(old, &new, set, |name| MetadataRecord::GroupConfigRemoved { group: group(), name }))
+}
+
+fn alter_subscription(
+    image: &Image,
+    subscription: &str,
+    alteration: &Alteration,
+    count: &mut usize,
+) -> Result<Vec<MetadataRecord>, ControllerError> {
+    if !(1..=SUBSCRIPTION_NAME_BYTES_MAX).contains(&subscription.len()) {
+        let message = format!("a subscription name must have 1 to {SUBSCRIPTION_NAME_BYTES_MAX} bytes");
+        return Err(ControllerError::new(ControllerErrorKind::InvalidRequest, message));
+    }
+    let empty = BTreeMap::new();
+    let old = image.client_metrics().get(subscription).unwrap_or(&empty);
+    // Kafka reports an invalid condition as INVALID_CONFIG, but a wrong name or interval as INVALID_REQUEST.
+    let new =
+        client_metrics::alter(old, &alteration.ops(old)).map_err(|error| match error.name.as_str() {
+            client_metrics::MATCH => ControllerError::from(error),
+            _ => ControllerError::new(ControllerErrorKind::InvalidRequest, error.to_string()),
+        })?;
+    if old.is_empty() && !new.is_empty() {
+        if *count >= SUBSCRIPTIONS_MAX {
+            let message = format!("the limit of {SUBSCRIPTIONS_MAX} client metrics subscriptions is reached");
+            return Err(ControllerError::new(ControllerErrorKind::PolicyViolation, message));
+        }
+        *count += 1;
+    }
+    let set =
+        |name, value| MetadataRecord::ClientMetricsSet { subscription: subscription.into(), name, value };
+    let removed = |name| MetadataRecord::ClientMetricsRemoved { subscription: subscription.into(), name };
+    Ok(difference(old, &new, set, removed))
 }
 
 /// Rejects changes to static broker settings with INVALID_REQUEST, as Kafka does. Deleting such a setting is allowed.

@@ -83,7 +83,9 @@ pub use unclean::{
     automatic_unclean_candidates, elect_unclean, requested_unclean_candidates, unclean_records,
 };
 pub use unregister::unregister;
-pub use version::{METADATA_VERSION_MAX, metadata_version, required_upgrade, upgrade_record};
+pub use version::{
+    METADATA_VERSION_MAX, has_share_groups, metadata_version, required_upgrade, upgrade_record,
+};
 pub use voters::{VoterReadiness, next_voters};
 
 use crate::base::{NodeId, ProducerId};

@@ -5,15 +5,22 @@
 //! broker to be reachable and to support the new version.
 
 use crate::base::NodeId;
-use crate::metadata::{DIRECTORIES_LEVEL, ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord};
+use crate::metadata::{ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, SHARE_GROUPS_LEVEL};
 
 /// The latest metadata version that this build reads.
-pub const METADATA_VERSION_MAX: u8 = DIRECTORIES_LEVEL;
+pub const METADATA_VERSION_MAX: u8 = SHARE_GROUPS_LEVEL;
 
 /// The cluster's metadata version.
 #[must_use]
 pub fn metadata_version(image: &Image) -> u16 {
     image.feature(METADATA_VERSION).unwrap_or(1)
+}
+
+/// Whether every broker supports share groups, streams groups and client telemetry. A single broker always does,
+/// although it raises its metadata version only when a record requires that.
+#[must_use]
+pub fn has_share_groups(image: &Image) -> bool {
+    metadata_version(image) >= SHARE_GROUPS_LEVEL.into() || image.brokers().len() <= 1
 }
 
 pub(super) fn has_elr(image: &Image) -> bool {

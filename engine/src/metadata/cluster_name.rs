@@ -36,7 +36,8 @@ pub fn effective(image: &Image, cluster: Uuid) -> String {
     stored.cloned().unwrap_or_else(|| base64_url(cluster))
 }
 
-fn base64_url(id: Uuid) -> String {
+/// Formats a UUID in Kafka's notation.
+pub(crate) fn base64_url(id: Uuid) -> String {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let bits = id.as_u128();
     // 22 digits hold 132 bits, so the last digit is padded with four zero bits.

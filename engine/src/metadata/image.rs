@@ -60,7 +60,8 @@ struct State {
     directories: BTreeMap<NodeId, Arc<[BrokerDirectory]>>,
     node_configs: BTreeMap<NodeId, BTreeMap<String, String>>,
     cluster_configs: BTreeMap<String, String>,
-    group_configs: Arc<GroupConfigs>,
+    group_configs: Arc<NamedConfigs>,
+    client_metrics: Arc<NamedConfigs>,
     next_producer_id: i64,
     voters: Option<VoterSet>,
     features: BTreeMap<String, u16>,
@@ -76,8 +77,8 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// Its highest level: each end raises the producer's epoch.
 pub const TRANSACTION_VERSION_MAX: u16 = 2;
 
-/// What was set for groups: group, name, value.
-pub type GroupConfigs = BTreeMap<String, BTreeMap<String, String>>;
+/// The settings of groups or client metrics subscriptions, by resource name and setting name.
+pub type NamedConfigs = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The cluster at one moment: immutable for whoever holds it, cheap to clone and to send.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -221,8 +222,14 @@ impl Image {
 
     /// What was set for groups, of those for which anything was. Another one whenever it changes.
     #[must_use]
-    pub fn group_configs(&self) -> &Arc<GroupConfigs> {
+    pub fn group_configs(&self) -> &Arc<NamedConfigs> {
         &self.0.group_configs
+    }
+
+    /// The client metrics subscriptions (KIP-714). A subscription exists while it has a setting.
+    #[must_use]
+    pub fn client_metrics(&self) -> &Arc<NamedConfigs> {
+        &self.0.client_metrics
     }
 
     /// The level of `transaction.version` (KIP-890): the newest, unless it was set.
@@ -325,17 +332,16 @@ impl Image {
                 state.features.insert(name.clone(), *level);
             }
             MetadataRecord::GroupConfigSet { group, name, value } => {
-                let groups = Arc::make_mut(&mut state.group_configs);
-                groups.entry(group.clone()).or_default().insert(name.clone(), value.clone());
+                set_named(&mut state.group_configs, group, name, value);
             }
             MetadataRecord::GroupConfigRemoved { group, name } => {
-                let groups = Arc::make_mut(&mut state.group_configs);
-                if let Some(configs) = groups.get_mut(group) {
-                    configs.remove(name);
-                    if configs.is_empty() {
-                        groups.remove(group);
-                    }
-                }
+                remove_named(&mut state.group_configs, group, name);
+            }
+            MetadataRecord::ClientMetricsSet { subscription, name, value } => {
+                set_named(&mut state.client_metrics, subscription, name, value);
+            }
+            MetadataRecord::ClientMetricsRemoved { subscription, name } => {
+                remove_named(&mut state.client_metrics, subscription, name);
             }
             MetadataRecord::AclAdded { acl } => {
                 Arc::make_mut(&mut state.acls).insert(acl.clone());
@@ -429,6 +435,13 @@ impl Image {
                 .iter()
                 .map(|(name, &level)| MetadataRecord::FeatureSet { name: name.clone(), level }),
         );
+        for (subscription, configs) in &*state.client_metrics {
+            out.extend(configs.iter().map(|(name, value)| MetadataRecord::ClientMetricsSet {
+                subscription: subscription.clone(),
+                name: name.clone(),
+                value: value.clone(),
+            }));
+        }
         out.extend(state.acls.iter().map(|acl| MetadataRecord::AclAdded { acl: acl.clone() }));
         out.extend(state.credentials.iter().map(|(key, credential)| MetadataRecord::CredentialSet {
             key: key.clone(),
@@ -498,6 +511,20 @@ impl Image {
             }
             MetadataRecord::VotersChanged { set } if !set.follows(self.voters()) => Err(ApplyError::Voters),
             _ => Ok(()),
+        }
+    }
+}
+
+fn set_named(all: &mut Arc<NamedConfigs>, resource: &str, name: &str, value: &str) {
+    Arc::make_mut(all).entry(resource.to_owned()).or_default().insert(name.to_owned(), value.to_owned());
+}
+
+fn remove_named(all: &mut Arc<NamedConfigs>, resource: &str, name: &str) {
+    let all = Arc::make_mut(all);
+    if let Some(configs) = all.get_mut(resource) {
+        configs.remove(name);
+        if configs.is_empty() {
+            all.remove(resource);
         }
     }
 }

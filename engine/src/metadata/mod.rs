@@ -70,7 +70,7 @@ pub use directories::{
     BrokerDirectory, DirectoryHealth, METADATA_DIRECTORY, ReplicaDirectory, UNCOMMITTED_DIRECTORY,
 };
 pub use entry::{EncodedEntry, Entry, encode_records};
-pub use image::{ApplyError, GroupConfigs, Image, Position, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
+pub use image::{ApplyError, Image, NamedConfigs, Position, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
 pub use log::{AppendError, LOG_BYTES_MAX, MetadataLog, OpenError, RecoveredMetadataLog, SNAPSHOT_BYTES_MAX};
 pub(crate) use log::{ballot_name, deleted_topics};
 pub use move_intent::MoveIntent;
@@ -78,7 +78,9 @@ pub(crate) use move_intent::{LAST_MOVE_FILE, read_last_move, write_last_move};
 pub use offline::{StoredMetadata, has_journals, replace_metadata};
 pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};
-pub use record::{ConfigResource, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, MetadataRecord};
+pub use record::{
+    ConfigResource, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, MetadataRecord, SHARE_GROUPS_LEVEL,
+};
 pub use starts::StartHistory;
 pub use topics::{BrokerPartitionCounts, Partition, Topic, folded};
 pub(crate) use unflushed::{read_unflushed, write_unflushed};

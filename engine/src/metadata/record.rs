@@ -27,6 +27,8 @@
 //! | 23 | delegation token set | strings id, owner, requester, list of string renewers, i64 ms of issue, end and latest end, 32 bytes fingerprint, two credentials as in 19 |
 //! | 24 | delegation token removed | id string |
 //! | 25 | broker directories | i32 node, list of {uuid directory, path string, u16 cores, u8 health, u8 is metadata only} |
+//! | 26 | client metrics config set | subscription string, name string, value string |
+//! | 27 | client metrics config removed | subscription string, name string |
 //!
 //! A partition's state is {list of i32 replicas, list of i32 in-sync replicas, i32 leader (−1 = none),
 //! i32 leader epoch, i32 partition epoch, u16 core}. A resource is {u8 1, topic uuid}, {u8 2, i32 node}
@@ -87,6 +89,9 @@ pub const ELR_LEVEL: u8 = 4;
 /// The metadata version that introduces several log directories per broker.
 pub const DIRECTORIES_LEVEL: u8 = 6;
 
+/// The metadata version that introduces share groups, streams groups and client telemetry.
+pub const SHARE_GROUPS_LEVEL: u8 = 7;
+
 /// The feature whose level says which records every broker can read.
 pub const METADATA_VERSION: &str = "ringlog.metadata.version";
 
@@ -133,6 +138,8 @@ pub enum MetadataRecord {
     TokenSet { token: Arc<DelegationToken> },
     TokenRemoved { id: String },
     BrokerDirectories { node: NodeId, directories: Vec<BrokerDirectory> },
+    ClientMetricsSet { subscription: String, name: String, value: String },
+    ClientMetricsRemoved { subscription: String, name: String },
 }
 
 impl MetadataRecord {
@@ -144,6 +151,9 @@ impl MetadataRecord {
                 u8::try_from(*level).unwrap_or(u8::MAX)
             }
             MetadataRecord::BrokerDirectories { .. } => DIRECTORIES_LEVEL,
+            MetadataRecord::ClientMetricsSet { .. } | MetadataRecord::ClientMetricsRemoved { .. } => {
+                SHARE_GROUPS_LEVEL
+            }
             _ if self.version() == VERSION_OF_DIRECTORIES => DIRECTORIES_LEVEL,
             _ if self.version() == VERSION_OF_ELR => ELR_LEVEL,
             // Older brokers can read this record, but would place replicas on the controller.
@@ -200,11 +210,13 @@ impl MetadataRecord {
                 out.extend_from_slice(&first.0.to_be_bytes());
                 out.extend_from_slice(&next.0.to_be_bytes());
             }
-            MetadataRecord::GroupConfigSet { group, name, value } => {
-                [group, name, value].into_iter().for_each(|text| put_string(out, text));
+            MetadataRecord::GroupConfigSet { group: resource, name, value }
+            | MetadataRecord::ClientMetricsSet { subscription: resource, name, value } => {
+                [resource, name, value].into_iter().for_each(|text| put_string(out, text));
             }
-            MetadataRecord::GroupConfigRemoved { group, name } => {
-                [group, name].into_iter().for_each(|text| put_string(out, text));
+            MetadataRecord::GroupConfigRemoved { group: resource, name }
+            | MetadataRecord::ClientMetricsRemoved { subscription: resource, name } => {
+                [resource, name].into_iter().for_each(|text| put_string(out, text));
             }
             MetadataRecord::BrokerSession { node, session } => {
                 out.extend_from_slice(&node.0.to_be_bytes());
@@ -320,6 +332,12 @@ impl MetadataRecord {
                 node: NodeId(r.i32()?),
                 directories: take_broker_directories(&mut r)?,
             },
+            26 => MetadataRecord::ClientMetricsSet {
+                subscription: r.string()?,
+                name: r.string()?,
+                value: r.string()?,
+            },
+            27 => MetadataRecord::ClientMetricsRemoved { subscription: r.string()?, name: r.string()? },
             _ => return Err(Malformed::UnknownRecord { kind, version }),
         };
         r.end()?;
@@ -367,6 +385,8 @@ impl MetadataRecord {
             MetadataRecord::TokenSet { .. } => 23,
             MetadataRecord::TokenRemoved { .. } => 24,
             MetadataRecord::BrokerDirectories { .. } => 25,
+            MetadataRecord::ClientMetricsSet { .. } => 26,
+            MetadataRecord::ClientMetricsRemoved { .. } => 27,
         }
     }
 }

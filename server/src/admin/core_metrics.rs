@@ -267,6 +267,7 @@ const SHARD: &[ShardMetric] = &[
     }),
     ("io_queue_depth", "gauge", "Disk operations in flight.", |r| r.disk_ops as u64),
     ("commit_waiters", "gauge", "Requests waiting for a journal commit.", |r| r.commit_waiters as u64),
+    ("share_sessions", "gauge", "Open share sessions, all reported by core 0.", |r| r.share_sessions as u64),
     ("mailbox_depth", "gauge", "Messages waiting to be sent to other cores.", |r| r.mails_waiting as u64),
 ];
 
@@ -384,11 +385,6 @@ pub(super) fn render(cores: &[CoreReport]) -> String {
 
 pub(super) fn family(out: &mut String, name: &str, kind: &str, doc: &str) {
     let _ = writeln!(out, "# HELP ringlog_{name} {doc}\n# TYPE ringlog_{name} {kind}");
-}
-
-/// A user's word as a label: quotes, backslashes and line ends are escaped.
-pub(super) fn escaped(name: &str) -> String {
-    name.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 /// One family of a time for each core.

@@ -3,8 +3,9 @@
 use std::fmt::Write;
 
 use engine::node::LogDir;
+use engine::telemetry::escape_label;
 
-use super::core_metrics::{escaped, family};
+use super::core_metrics::family;
 use super::state::CoreReport;
 
 /// A metric's name, type, description and value.
@@ -34,14 +35,22 @@ pub(super) fn render(out: &mut String, dirs: &[LogDir], cores: &[CoreReport]) {
     for (name, kind, doc, value) in METRICS {
         family(out, name, kind, doc);
         for (dir, cores) in with_cores(dirs, cores) {
-            let _ =
-                writeln!(out, "ringlog_{name}{{log_dir=\"{}\"}} {}", escaped(&dir.path), value(dir, cores));
+            let _ = writeln!(
+                out,
+                "ringlog_{name}{{log_dir=\"{}\"}} {}",
+                escape_label(&dir.path),
+                value(dir, cores)
+            );
         }
     }
     let doc =
         "Always 1. Names the log directory of each core, so that per-core metrics can be grouped by disk.";
     family(out, "log_dir_info", "gauge", doc);
     for (core, dir) in dirs.iter().flat_map(|dir| std::iter::repeat_n(dir, dir.cores.into())).enumerate() {
-        let _ = writeln!(out, "ringlog_log_dir_info{{core=\"{core}\",log_dir=\"{}\"}} 1", escaped(&dir.path));
+        let _ = writeln!(
+            out,
+            "ringlog_log_dir_info{{core=\"{core}\",log_dir=\"{}\"}} 1",
+            escape_label(&dir.path)
+        );
     }
 }

@@ -15,6 +15,7 @@
 //! core's state. `/metrics` and `/histograms` first wake the cores to get fresh values. The pages get theirs from
 //! `status`. Until the broker serves clients, every path responds with 503 and the reason.
 
+mod client_metrics;
 mod clock;
 mod core_metrics;
 mod corruption;

@@ -8,7 +8,8 @@ use super::host::HostPage;
 use super::http::{HttpRequest, HttpResponse, NOT_FOUND, OK, UNAVAILABLE};
 use super::state::AdminState;
 use super::{
-    clock, core_metrics, corruption, group_metrics, health, histograms, log_dirs, pages, process, topics,
+    client_metrics, clock, core_metrics, corruption, group_metrics, health, histograms, log_dirs, pages,
+    process, topics,
 };
 use crate::runtime::clock::now;
 
@@ -81,5 +82,6 @@ fn metrics(state: &AdminState) -> String {
     log_dirs::render(&mut page, state.log_dirs(), &reports);
     process::render_io_backend(&mut page, reports.iter().find_map(|report| report.io_backend));
     process::render(&mut page);
+    client_metrics::render(&mut page, &state.client_metrics());
     page
 }

@@ -8,6 +8,7 @@ use engine::metadata::Position;
 use engine::node::LogDir;
 use engine::node::PartitionCounts;
 use engine::shard::{ScrubReport, ShardStats};
+use engine::telemetry::{ClientTelemetry, TelemetrySnapshot};
 
 use super::clock::ClockAcceptance;
 use super::corruption;
@@ -34,6 +35,8 @@ pub struct CoreReport {
     pub io_backend: Option<&'static str>,
     /// Connections open.
     pub connections: usize,
+    /// The open share sessions of the whole broker. Only core 0 reports them.
+    pub share_sessions: usize,
     /// Receive memory held, bytes.
     pub receive_bytes: usize,
     /// Log memory held by replies, bytes.
@@ -82,6 +85,7 @@ pub struct AdminState {
     clock: ClockAcceptance,
     log_dirs: Vec<LogDir>,
     cluster_id: OnceLock<String>,
+    telemetry: OnceLock<Arc<ClientTelemetry>>,
 }
 
 impl AdminState {
@@ -96,12 +100,18 @@ impl AdminState {
             clock: ClockAcceptance::new(cores),
             log_dirs,
             cluster_id: OnceLock::new(),
+            telemetry: OnceLock::new(),
         }
     }
 
     /// The cluster id, once a core has published its statistics.
     pub(super) fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.get().map(String::as_str)
+    }
+
+    /// The metrics that clients have pushed.
+    pub(super) fn client_metrics(&self) -> TelemetrySnapshot {
+        self.telemetry.get().map(|telemetry| telemetry.snapshot(clock::monotonic())).unwrap_or_default()
     }
 
     /// The log directories, the metadata directory first.
@@ -116,6 +126,8 @@ impl AdminState {
         let Ok(mut report) = self.cores[usize::from(core.id.0)].try_lock() else { return };
         if core.id.0 == 0 {
             self.cluster_id.get_or_init(|| core.cluster_name());
+            report.share_sessions = core.node.share_sessions.count();
+            self.telemetry.get_or_init(|| core.node.telemetry.clone());
         }
         report.at = clock::monotonic();
         report.busy_nanos = thread_cpu_nanos();

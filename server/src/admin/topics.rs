@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use engine::shard::LogStats;
+use engine::telemetry::escape_label;
 
-use super::core_metrics::{escaped, family};
+use super::core_metrics::family;
 use engine::node::limits::{PARTITION_SERIES_MAX, TOPIC_SERIES_MAX};
 use engine::node::{ClientTraffic, TopicLogs};
 
@@ -72,7 +73,7 @@ const PARTITION: [PartitionMetric; 2] = [
 /// The families of topics and partitions.
 pub(super) fn render(out: &mut String, topics: &BTreeMap<&str, TopicStats>) {
     let shown: Vec<(String, &TopicStats)> =
-        topics.iter().take(TOPIC_SERIES_MAX).map(|(name, topic)| (escaped(name), topic)).collect();
+        topics.iter().take(TOPIC_SERIES_MAX).map(|(name, topic)| (escape_label(name), topic)).collect();
     for (name, kind, doc, value) in TOPIC {
         family(out, name, kind, doc);
         for (topic, stats) in &shown {

@@ -230,7 +230,7 @@ impl Net {
             return self.admission.leave(peer.ip(), listener);
         };
         self.counters.accepts.add(1);
-        let client = Client { peer, listener, migrated_at: None, identity: None };
+        let client = Client { peer, listener, migrated_at: None, identity: None, software: None };
         self.begin(socket, client, encryption.cloned(), Vec::new(), service);
     }
 

@@ -100,7 +100,7 @@ async fn greet(
         Some(certificate) => Some(encryption.who(&certificate, client.peer.ip()).ok_or(CloseReason::Login)?),
     };
     conn.marks.frame_since.set(Some(clock::monotonic()));
-    Ok(Client { identity: known, ..client })
+    Ok(Client { identity: known, software: service.software(&session), ..client })
 }
 
 /// Ends with the input, or where the connection belongs to another core.

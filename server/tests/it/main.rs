@@ -28,6 +28,7 @@ mod settings_files;
 mod slow_readers;
 mod sockets;
 mod start_stop;
+mod telemetry;
 mod timestamps;
 mod topic_administration;
 mod transactions;

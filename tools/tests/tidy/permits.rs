@@ -18,12 +18,13 @@ const LOOKS: [&str; 6] = [
 const ASKS: [&str; 4] = ["permit()", "permit.", "Permit::of(", "reader.may_read("];
 
 /// Files that ask nothing, and why.
-const FREE: [(&str, &str); 7] = [
+const FREE: [(&str, &str); 8] = [
     ("api_versions.rs", "it comes before a login"),
     ("sasl_handshake.rs", "it is the login"),
     ("sasl_authenticate.rs", "it is the login"),
     ("renew_delegation_token.rs", "the token names who may"),
     ("expire_delegation_token.rs", "the token names who may"),
+    ("telemetry.rs", "Kafka defines no ACL for client telemetry"),
     ("internal_topics.rs", "no client names these"),
     ("partition_lookup.rs", "who calls it is held to the rule"),
 ];

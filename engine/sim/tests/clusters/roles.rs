@@ -9,7 +9,9 @@ use sim::node::setup;
 use sim::world::TaskHandle;
 use sim::{Net, SimNode};
 use wire::describe_configs::RESOURCE_BROKER;
-use wire::{ErrorCode, Message, Reader, describe_quorum, incremental_alter_configs as alter};
+use wire::{
+    ErrorCode, Message, Reader, describe_quorum, incremental_alter_configs as alter, unregister_controller,
+};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 
@@ -106,6 +108,30 @@ fn dedicated_controllers_survive_failovers_a_replaced_disk_and_an_outage() {
     (0..6).for_each(|machine| cluster.crash(machine));
     start_isolated(&mut cluster);
     assert_eq!(cluster.consume("orders").len(), 2);
+}
+
+#[test]
+fn only_a_stopped_controller_can_be_unregistered() {
+    let unregister = |cluster: &Cluster, machine| {
+        cluster.ask(0, async move |connection| {
+            let request = unregister_controller::Request { controller_id: id(machine) };
+            let bytes = connection.call(0, &request).await.expect("a response");
+            unregister_controller::Response::decode(0, &mut Reader::new(&bytes))
+                .expect("it parses")
+                .error_code
+        })
+    };
+    let mut cluster = Cluster::found(6, 0, 6);
+    start_isolated(&mut cluster);
+    let (active, _) = quorum(&cluster);
+    assert_eq!(unregister(&cluster, active), ErrorCode::InvalidRequest);
+    cluster.crash(active);
+    cluster.crash(2);
+    cluster.universe.pass(WHOLE);
+    assert_eq!(unregister(&cluster, 2), ErrorCode::ControllerIdNotRegistered, "a broker");
+    assert_eq!(unregister(&cluster, active), ErrorCode::None);
+    assert!(!quorum(&cluster).1.contains(&id(active)));
+    assert_eq!(unregister(&cluster, active), ErrorCode::ControllerIdNotRegistered);
 }
 
 #[test]

@@ -181,3 +181,20 @@ fn validating_only_changes_nothing() {
     let decision = alter_configs(cluster.cx(), &[request], true);
     assert_eq!((decision.records, decision.replies), (vec![], vec![Ok(())]));
 }
+
+#[test]
+fn one_request_cannot_exceed_the_limit_of_configured_groups() {
+    let mut cluster = Cluster::new(&[]);
+    let name = "consumer.session.timeout.ms";
+    let stored = |id: i32| crate::metadata::MetadataRecord::GroupConfigSet {
+        group: id.to_string(),
+        name: name.into(),
+        value: "45000".into(),
+    };
+    cluster.apply(&(1..10_000).map(stored).collect::<Vec<_>>());
+    let requests =
+        ["last", "too many", "1"].map(|id| of(AlterTarget::Group(id.into()), &[set(name, "50000")]));
+    let accepted: Vec<bool> = alter(&mut cluster, &requests).iter().map(Result::is_ok).collect();
+    assert_eq!(accepted, [true, false, true]);
+    assert_eq!(cluster.image.group_configs().len(), 10_000);
+}

@@ -172,6 +172,8 @@ fn every_kind() -> Vec<MetadataRecord> {
         MetadataRecord::GroupConfigSet { group: "h".into(), name: "a".into(), value: "11".into() },
         MetadataRecord::GroupConfigRemoved { group: "g".into(), name: "b".into() },
         MetadataRecord::GroupConfigRemoved { group: "h".into(), name: "a".into() },
+        MetadataRecord::ClientMetricsSet { subscription: "s".into(), name: "a".into(), value: "1".into() },
+        MetadataRecord::ClientMetricsRemoved { subscription: "s".into(), name: "b".into() },
         MetadataRecord::VotersChanged { set: VoterSet { voters: replicas(1..4), outgoing: replicas(1..2) } },
     ]
 }

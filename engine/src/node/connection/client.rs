@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use auth::sasl::Mechanism;
@@ -13,6 +14,7 @@ use crate::base::{CoreId, Instant};
 use crate::io::Runtime;
 use crate::node::measure::counters::CloseReason;
 use crate::security::ClientIdentity;
+use crate::telemetry::ClientSoftware;
 
 /// The client at the remote end of a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,6 +27,8 @@ pub struct Client {
     pub migrated_at: Option<Instant>,
     /// The client's identity, if it has been established.
     pub identity: Option<AuthenticatedClient>,
+    /// The client library, if it was recorded before the connection migrated.
+    pub software: Option<Arc<ClientSoftware>>,
 }
 
 /// A client's identity, established by its TLS certificate or by SASL.
@@ -72,6 +76,9 @@ pub trait Service<R: Runtime>: Clone + 'static {
 
     /// Returns the client's current identity, so that it can be carried over when the connection migrates.
     fn identity(&self, session: &Self::Session) -> Option<AuthenticatedClient>;
+
+    /// Returns the client library, so that it can be carried over when the connection migrates.
+    fn software(&self, session: &Self::Session) -> Option<Arc<ClientSoftware>>;
 
     /// Returns whether the client still has to authenticate. Until it does, stricter size limits and timeouts apply.
     fn is_unauthenticated(&self, session: &Self::Session) -> bool;

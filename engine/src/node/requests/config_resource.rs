@@ -3,7 +3,9 @@
 use std::rc::Rc;
 
 use wire::ErrorCode;
-use wire::describe_configs::{RESOURCE_BROKER, RESOURCE_BROKER_LOGGER, RESOURCE_GROUP, RESOURCE_TOPIC};
+use wire::describe_configs::{
+    RESOURCE_BROKER, RESOURCE_BROKER_LOGGER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC,
+};
 
 use super::permit::Permit;
 use crate::base::NodeId;
@@ -23,6 +25,7 @@ pub(crate) fn resolve_target(resource_type: i8, name: &str, node: &Node) -> Resu
         RESOURCE_BROKER if name.is_empty() => Ok(AlterTarget::AllBrokers),
         RESOURCE_BROKER => check_broker(name, node).map(AlterTarget::Broker),
         RESOURCE_GROUP => Ok(AlterTarget::Group(name.to_owned())),
+        RESOURCE_CLIENT_METRICS => Ok(AlterTarget::ClientMetrics(name.to_owned())),
         RESOURCE_BROKER_LOGGER => {
             check_broker(name, node)?;
             Err((ErrorCode::InvalidConfig, "broker log levels cannot be changed at runtime".to_owned()))

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire::ErrorCode;
 use wire::describe_configs::{
-    Config, RESOURCE_BROKER, RESOURCE_BROKER_LOGGER, RESOURCE_GROUP, RESOURCE_TOPIC, Request, Resource,
-    ResourceResult, Response, Synonym,
+    Config, RESOURCE_BROKER, RESOURCE_BROKER_LOGGER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC,
+    Request, Resource, ResourceResult, Response, Synonym,
 };
 
 use super::call::{ApiCall, RequestError};
 use super::config_resource::{authorize, check_broker, unsupported};
-use crate::config::{DescribedSetting, group_overrides, topic};
+use crate::config::{DescribedSetting, client_metrics, group_overrides, topic};
 use crate::controller::check_topic_name;
 use crate::io::Runtime;
 use crate::metadata::{ConfigResource, Operation};
@@ -139,6 +139,14 @@ fn settings<R: Runtime>(
             let empty = BTreeMap::new();
             let overrides = catalog.image().group_configs().get(name).unwrap_or(&empty);
             Ok(group_overrides::describe(overrides, catalog.broker()))
+        }
+        RESOURCE_CLIENT_METRICS if name.is_empty() => {
+            Err((ErrorCode::InvalidRequest, "the subscription name must not be empty".to_owned()))
+        }
+        RESOURCE_CLIENT_METRICS => {
+            let empty = BTreeMap::new();
+            let settings = catalog.image().client_metrics().get(name).unwrap_or(&empty);
+            Ok(client_metrics::describe(settings, catalog.broker()))
         }
         other => Err(unsupported(other)),
     }

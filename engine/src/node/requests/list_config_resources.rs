@@ -1,5 +1,5 @@
 //! ListConfigResources (74): lists the resources that have settings. Version 0 lists only client metrics
-//! subscriptions, of which Ringlog has none.
+//! subscriptions.
 
 use std::borrow::Cow;
 
@@ -38,9 +38,11 @@ pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestE
         let resource = |name| ConfigResource { resource_name: Cow::Owned(name), resource_type };
         config_resources.extend(names.into_iter().map(resource));
     };
-    // There are no metrics subscriptions.
     if is_requested(RESOURCE_GROUP) {
         list(RESOURCE_GROUP, catalog.image().group_configs().keys().cloned().collect());
+    }
+    if is_requested(RESOURCE_CLIENT_METRICS) {
+        list(RESOURCE_CLIENT_METRICS, catalog.image().client_metrics().keys().cloned().collect());
     }
     for resource_type in [RESOURCE_BROKER_LOGGER, RESOURCE_BROKER].into_iter().filter(|&t| is_requested(t)) {
         let brokers = catalog.image().brokers().filter(|(_, broker)| !broker.is_dedicated_controller());
