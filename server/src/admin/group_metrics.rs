@@ -4,8 +4,9 @@ use std::fmt::Write;
 
 use engine::node::limits::{GROUP_SERIES_BYTES_MAX, GROUP_SERIES_MAX};
 use engine::node::{CommitLag, GroupLag, TopicLag};
+use engine::telemetry::escape_label;
 
-use super::core_metrics::{escaped, family};
+use super::core_metrics::family;
 
 /// Renders the lag metrics. `now_ms` is the Unix time.
 pub(super) fn render<'a>(out: &mut String, cores: impl Iterator<Item = &'a GroupLag> + Clone, now_ms: i64) {
@@ -17,10 +18,20 @@ pub(super) fn render<'a>(out: &mut String, cores: impl Iterator<Item = &'a Group
     let commits: Vec<(String, &CommitLag)> = within_limits(all_commits.clone())
         .map(|(labels, commit)| (format!("{labels},partition=\"{}\"", commit.partition), commit))
         .collect();
-    gauge(out, "group_committed_offset", "Committed offset of the consumer group.", &commits, |c| {
-        Some(c.committed)
-    });
-    gauge(out, "group_lag", "Consumer lag: records after the group's committed offset.", &commits, |c| c.lag);
+    gauge(
+        out,
+        "group_committed_offset",
+        "Committed offset, or start offset of a share group.",
+        &commits,
+        |c| Some(c.committed),
+    );
+    gauge(
+        out,
+        "group_lag",
+        "Consumer lag: unfinished records from the group's committed offset.",
+        &commits,
+        |c| c.lag,
+    );
     let doc = "Age of the batch at the group's committed offset. 0 if there is no lag, absent if unknown.";
     gauge(out, "group_lag_seconds", doc, &commits, |c| c.age_ms(now_ms).map(seconds));
 
@@ -46,7 +57,7 @@ fn within_limits<'a, T>(
     let mut bytes = 0;
     series.take(GROUP_SERIES_MAX).map_while(move |(lag, item)| {
         bytes += lag.group.len() + lag.topic.len();
-        let labels = format!("group=\"{}\",topic=\"{}\"", escaped(&lag.group), escaped(&lag.topic));
+        let labels = format!("group=\"{}\",topic=\"{}\"", escape_label(&lag.group), escape_label(&lag.topic));
         (bytes <= GROUP_SERIES_BYTES_MAX).then_some((labels, item))
     })
 }
@@ -78,6 +89,7 @@ mod tests {
         let commit = |(partition, &(lag, first_unread_ms))| CommitLag {
             partition,
             committed: 7,
+            finished: 0,
             lag,
             first_unread_ms,
         };

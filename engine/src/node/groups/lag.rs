@@ -45,7 +45,7 @@ impl<R: Runtime> Groups<R> {
         for ((query, commit), result) in by_leader.into_values().flatten().zip(results.into_iter().flatten())
         {
             let work = self.context.begin_work();
-            commit.lag = result.lag;
+            commit.lag = result.lag.map(|lag| (lag - commit.finished).max(0));
             if let Some(unread) = result.unread {
                 commit.first_unread_ms = Some(unread.timestamp_ms);
                 cache.0.insert((query.key, query.committed), unread);
@@ -53,6 +53,29 @@ impl<R: Runtime> Groups<R> {
             self.context.end_work(work).await;
         }
         report
+    }
+
+    /// Counts the readable offsets from each given offset on. `None` means that no in-sync replica could be queried.
+    pub(in crate::node) async fn offsets_after(
+        self: &Rc<Self>,
+        offsets: &[(PartitionKey, Offset)],
+    ) -> Vec<Option<i64>> {
+        let catalog = self.context.catalog();
+        let mut by_leader: BTreeMap<NodeId, Vec<(LagQuery, usize)>> = BTreeMap::new();
+        for (row, &(key, offset)) in offsets.iter().enumerate() {
+            let leader = catalog.image().partition(key).and_then(|state| state.leader);
+            // The timestamp is not needed, and a cached one spares the leader a read.
+            let query =
+                LagQuery { key, committed: offset.0, cached: Some(FirstUnread { offset, timestamp_ms: 0 }) };
+            by_leader.entry(leader.unwrap_or(self.context.node.id)).or_default().push((query, row));
+        }
+        let results =
+            join_all(by_leader.iter().map(|(leader, queries)| self.query_leader(*leader, queries))).await;
+        let mut counts = vec![None; offsets.len()];
+        for ((_, row), result) in by_leader.values().flatten().zip(results.into_iter().flatten()) {
+            counts[*row] = result.lag;
+        }
+        counts
     }
 
     /// Responds to a coordinator on another broker.
@@ -67,15 +90,18 @@ impl<R: Runtime> Groups<R> {
         self.peers.respond(from, LAG_QUERY_TIMEOUT, response.encode()).await;
     }
 
-    /// Lists the committed offsets, up to the limits of one scrape, without their lag.
+    /// Lists the committed offsets and share start offsets, up to the limits of one scrape, without their lag.
     async fn list_committed_offsets(&self, is_wanted: impl Fn(&str, &str) -> bool) -> GroupLag {
         let mut report = GroupLag::default();
         let (mut offsets, mut name_bytes) = (0, 0);
-        let mut add = |(group, topic, partition, committed): (&str, &str, i32, i64)| {
+        let mut add = |(group, topic, partition, committed): (&str, &str, i32, i64), finished| {
+            if !is_wanted(group, topic) {
+                return;
+            }
             let current = report.topics.last_mut().filter(|last| last.group == group && last.topic == topic);
             offsets += 1;
             name_bytes += if current.is_none() { group.len() + topic.len() } else { 0 };
-            let commit = CommitLag { partition, committed, lag: None, first_unread_ms: None };
+            let commit = CommitLag { partition, committed, finished, lag: None, first_unread_ms: None };
             match current {
                 _ if offsets > LAG_OFFSETS_MAX || name_bytes > GROUP_SERIES_BYTES_MAX => report.omitted += 1,
                 Some(current) => current.commits.push(commit),
@@ -86,14 +112,19 @@ impl<R: Runtime> Groups<R> {
                 }),
             }
         };
+        let catalog = self.context.catalog();
         for host in self.coordinators.partitions() {
             let work = self.context.begin_work();
             // A coordinator that is still loading is reported in a later scrape.
             let _ = self.coordinators.inspect(host, |coordinator| {
-                coordinator
-                    .committed()
-                    .filter(|(group, topic, ..)| is_wanted(group, topic))
-                    .for_each(&mut add);
+                coordinator.committed().for_each(|commit| add(commit, 0));
+                for (group, key, snapshot) in coordinator.share_snapshots() {
+                    let Some(topic) = catalog.image().topic_by_id(key.topic) else { continue };
+                    add(
+                        (group, &topic.name, key.index, snapshot.start_offset().0),
+                        snapshot.finished_count(),
+                    );
+                }
             });
             self.context.end_work(work).await;
         }
@@ -123,7 +154,7 @@ impl<R: Runtime> Groups<R> {
     }
 
     /// Returns one result per query. A leader that fails to respond is not asked again, so it costs one timeout.
-    async fn query_leader(self: &Rc<Self>, leader: NodeId, queries: &LeaderQueries<'_>) -> Vec<LagResult> {
+    async fn query_leader<T>(self: &Rc<Self>, leader: NodeId, queries: &[(LagQuery, T)]) -> Vec<LagResult> {
         let mut asks_leader = leader != self.context.node.id;
         let mut all = Vec::with_capacity(queries.len());
         for chunk in queries.chunks(LAG_QUERY_PARTITIONS_MAX) {

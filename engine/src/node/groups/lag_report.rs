@@ -5,8 +5,10 @@
 pub struct CommitLag {
     /// The partition.
     pub partition: i32,
-    /// The offset of the next record that the group reads.
+    /// The offset of the next record that the group reads, or a share group's start offset.
     pub committed: i64,
+    /// The number of later offsets that a share group has finished. They do not count as lag.
+    pub finished: i64,
     /// The number of unread offsets, or `None` if no in-sync replica could be queried.
     pub lag: Option<i64>,
     /// The timestamp of the first unread record in Unix milliseconds, or `None` if there is none or it is unknown.

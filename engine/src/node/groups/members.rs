@@ -1,13 +1,14 @@
-//! The members of a consumer group for the admin pages, in one form for both group protocols.
+//! The members of a group for the admin pages, in one form for all group types.
 
 use wire::stored::consumer_protocol::assignment;
+use wire::streams_group_describe;
 
 use super::run::Groups;
-use crate::group::{DescribedConsumer, DescribedMember};
+use crate::group::{Coordinator, DescribedConsumer, DescribedMember};
 use crate::io::Runtime;
 use crate::node::catalog::OFFSETS_TOPIC;
 
-/// A member of a consumer group.
+/// A member of a group.
 #[derive(Debug)]
 pub struct GroupMember {
     /// The member id.
@@ -16,7 +17,7 @@ pub struct GroupMember {
     pub client_id: String,
     /// The address that the member connects from.
     pub host: String,
-    /// The number of assigned partitions. Zero if the member is not a consumer.
+    /// The number of assigned partitions or active streams tasks. Zero if the member is not a consumer.
     pub partitions: usize,
 }
 
@@ -28,12 +29,29 @@ impl<R: Runtime> Groups<R> {
         let Some((partition, _)) = catalog.coordinator_partition(OFFSETS_TOPIC, group) else {
             return Vec::new();
         };
-        if let Ok(Some(group)) = self.describe_local_consumer_group(partition, group) {
-            return group.members.into_iter().map(consumer_member).collect();
-        }
-        let Ok(Some(group)) = self.describe_local_group(partition, group) else { return Vec::new() };
-        let is_consumer = group.protocol_type == "consumer";
-        group.members.into_iter().map(|member| classic_member(member, is_consumer)).collect()
+        self.coordinators.inspect(partition, |coordinator| members_of(coordinator, group)).unwrap_or_default()
+    }
+}
+
+fn members_of(coordinator: &Coordinator, name: &str) -> Vec<GroupMember> {
+    if let Some(group) = coordinator.describe_consumer(name).or_else(|| coordinator.describe_share(name).ok())
+    {
+        return group.members.into_iter().map(consumer_member).collect();
+    }
+    if let Ok((group, _)) = coordinator.describe_streams(name) {
+        return group.members.into_iter().map(streams_member).collect();
+    }
+    let Some(group) = coordinator.describe(name) else { return Vec::new() };
+    let is_consumer = group.protocol_type == "consumer";
+    group.members.into_iter().map(|member| classic_member(member, is_consumer)).collect()
+}
+
+fn streams_member(member: streams_group_describe::Member<'_>) -> GroupMember {
+    GroupMember {
+        id: member.member_id.into_owned(),
+        client_id: member.client_id.into_owned(),
+        host: member.client_host.into_owned(),
+        partitions: member.assignment.active_tasks.iter().map(|tasks| tasks.partitions.len()).sum(),
     }
 }
 

@@ -6,8 +6,7 @@ use wire::ErrorCode;
 
 use crate::base::{ProducerEpoch, ProducerId};
 use crate::group::{
-    Coordinator, DescribedConsumerGroup, FetchedOffsets, GroupDescription, GroupError, GroupListing,
-    GroupRequest, GroupResponse, TransactionEnd,
+    Coordinator, FetchedOffsets, GroupError, GroupListing, GroupRequest, GroupResponse, TransactionEnd,
 };
 use crate::io::Runtime;
 use crate::node::context::CoreContext;
@@ -55,30 +54,6 @@ impl<R: Runtime> Groups<R> {
         let (member, epoch) = member;
         self.coordinators
             .inspect(partition, |c| c.may_fetch(group, member, epoch).map(|()| c.fetch(group, partitions)))
-    }
-
-    /// Describes a group for DescribeGroups.
-    ///
-    /// # Errors
-    /// See [`CoordinatorNotReady`].
-    pub(in crate::node) fn describe_local_group(
-        &self,
-        partition: i32,
-        group: &str,
-    ) -> Result<Option<GroupDescription>, CoordinatorNotReady> {
-        self.coordinators.inspect(partition, |c| c.describe(group))
-    }
-
-    /// Describes a group that uses the KIP-848 consumer protocol, for ConsumerGroupDescribe.
-    ///
-    /// # Errors
-    /// See [`CoordinatorNotReady`].
-    pub(in crate::node) fn describe_local_consumer_group(
-        &self,
-        partition: i32,
-        group: &str,
-    ) -> Result<Option<DescribedConsumerGroup>, CoordinatorNotReady> {
-        self.coordinators.inspect(partition, |c| c.describe_consumer(group))
     }
 
     /// Lists the groups that this core coordinates. The flag is true if a coordinator is still loading.

@@ -30,11 +30,12 @@ pub(super) fn table(
     let mut groups: Vec<_> = cluster.groups().into_iter().collect();
     groups.retain(|(name, (_, group))| params.matches_search(name) && is_shown(group));
     groups.sort_by_key(|(_, (_, group))| Reverse((group.unknown > 0, group.lag)));
-    let columns = ["Group", "State", "Coordinator", "Partitions", "Lag", "Oldest unread"];
-    let table = Table { title: "Consumer groups", columns, text_columns: 3, page_rows };
+    let columns = ["Group", "Type", "State", "Coordinator", "Partitions", "Lag", "Oldest unread"];
+    let table = Table { title: "Consumer groups", columns, text_columns: 4, page_rows };
     let rows = table.render(params, &groups, |(name, (node, group))| {
         [
             link("group", name),
+            text(&group.protocol),
             state_badge(group),
             text(format!("Broker {}", node.0)),
             number(group.partitions),
@@ -68,7 +69,8 @@ pub(super) fn detail(cluster: &ClusterStatus, params: &Params) -> Option<Page> {
 }
 
 fn members(params: &Params, group: &GroupReport) -> Html {
-    let columns = ["Member", "Client ID", "Host", "Partitions"];
+    let assigned = if group.protocol == "streams" { "Active tasks" } else { "Partitions" };
+    let columns = ["Member", "Client ID", "Host", assigned];
     Table { title: "Members", columns, text_columns: 3, page_rows: SHORT }.render(
         params,
         &group.members,
@@ -87,7 +89,8 @@ fn offsets(params: &Params, group: &GroupReport) -> Html {
     let mut offsets: Vec<_> =
         group.offsets.iter().flat_map(|(topic, all)| all.iter().map(move |offset| (topic, offset))).collect();
     offsets.sort_by_key(|(_, offset)| offset.lag.map(Reverse));
-    let columns = ["Topic", "Partition", "Committed offset", "Lag", "Oldest unread"];
+    let position = if group.protocol == "share" { "Start offset" } else { "Committed offset" };
+    let columns = ["Topic", "Partition", position, "Lag", "Oldest unread"];
     Table { title: "Offsets", columns, text_columns: 1, page_rows: LONG }.render(
         params,
         &offsets,

@@ -2,7 +2,8 @@
 
 use serde_json::json;
 
-use super::view::{GroupDescription, Member, PartitionProgress};
+use super::membership::{Member, SHARE};
+use super::view::{GroupDescription, PartitionProgress};
 use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::{counted, folded, table_columns, table_within, terminal_columns};
 
@@ -42,8 +43,17 @@ fn print_one(view: &GroupDescription) {
     if !view.rows.is_empty() {
         print!("{}", partitions(view, room));
     }
-    for idle in view.members.iter().filter(|m| m.parts.values().all(Vec::is_empty)) {
-        println!("member {} ({} {}) has no partitions assigned", idle.id, idle.client_id, idle.host);
+    for member in &view.members {
+        let name = format!("member {} ({} {})", member.id, member.client_id, member.host);
+        if let Some(tasks) = &member.tasks {
+            println!("{name} in process {}", tasks.process);
+            let roles = [("active", &tasks.active), ("standby", &tasks.standby), ("warm-up", &tasks.warmup)];
+            for (role, tasks) in roles.into_iter().filter(|(_, tasks)| !tasks.is_empty()) {
+                println!("  {role} tasks: {}", tasks.join(" "));
+            }
+        } else if member.parts.values().all(Vec::is_empty) {
+            println!("{name} has no partitions assigned");
+        }
     }
 }
 
@@ -51,12 +61,12 @@ fn number(n: Option<i64>) -> String {
     n.map_or(NOTHING.to_owned(), |n| n.to_string())
 }
 
-/// The group's partitions. Where a terminal has no room for their members' long names, these follow in a list.
+/// The group's partitions. Members are listed below the table if they share partitions or the terminal is narrow.
 fn partitions(view: &GroupDescription, room: Option<usize>) -> String {
     const HEADS: [&str; 10] =
         ["TOPIC", "PARTITION", "COMMITTED", "START", "END", "LAG", "SECONDS", "MEMBER", "CLIENT", "HOST"];
     let row = |row: &PartitionProgress| {
-        let member = row.member.map(|at| &view.members[at]);
+        let member = row.members.first().map(|&at| &view.members[at]);
         let word = |word: fn(&Member) -> &str| member.map_or(NOTHING, word).to_owned();
         vec![
             row.topic.clone(),
@@ -72,14 +82,19 @@ fn partitions(view: &GroupDescription, room: Option<usize>) -> String {
         ]
     };
     let mut rows: Vec<_> = view.rows.iter().map(row).collect();
-    if room.is_none_or(|room| table_columns(&HEADS, &rows) <= room) {
+    if view.kind != SHARE && room.is_none_or(|room| table_columns(&HEADS, &rows) <= room) {
         return table_within(None, &HEADS, &rows);
     }
     for (cells, row) in rows.iter_mut().zip(&view.rows) {
         cells.truncate(7);
-        cells.push(row.member.map_or(NOTHING.to_owned(), |at| format!("#{}", at + 1)));
+        let numbers: Vec<_> = row.members.iter().map(|at| format!("#{}", at + 1)).collect();
+        cells.push(if numbers.is_empty() { NOTHING.to_owned() } else { numbers.join(",") });
     }
-    let mut out = table_within(room, &HEADS[..8], &rows);
+    let mut heads = HEADS;
+    if view.kind == SHARE {
+        (heads[2], heads[7]) = ("SHARE-START", "MEMBERS");
+    }
+    let mut out = table_within(room, &heads[..8], &rows);
     for (at, m) in view.members.iter().enumerate() {
         out.push_str(&format!("#{} {}\n   {} at {}\n", at + 1, m.id, m.client_id, m.host));
     }
@@ -88,15 +103,22 @@ fn partitions(view: &GroupDescription, room: Option<usize>) -> String {
 
 fn as_json(view: &GroupDescription) -> serde_json::Value {
     let partition = |row: &PartitionProgress| {
+        let members: Vec<_> = row.members.iter().map(|&at| &view.members[at].id).collect();
         json!({"topic": row.topic, "partition": row.partition, "committed_offset": row.committed,
             "start_offset": row.start, "end_offset": row.end, "lag": row.lag, "lag_seconds": row.lag_seconds,
-            "member": row.member.map(|at| &view.members[at].id)})
+            "member": members.first(), "members": members})
     };
     let member = |m: &Member| {
         let parts: serde_json::Map<_, _> =
             m.parts.iter().map(|(topic, list)| (topic.clone(), list.clone().into())).collect();
-        json!({"id": m.id, "instance": m.instance, "client_id": m.client_id, "host": m.host,
-            "partitions": parts})
+        let mut member = json!({"id": m.id, "instance": m.instance, "client_id": m.client_id, "host": m.host,
+            "partitions": parts});
+        if let Some(tasks) = &m.tasks {
+            member["process_id"] = json!(tasks.process);
+            member["tasks"] =
+                json!({"active": tasks.active, "standby": tasks.standby, "warmup": tasks.warmup});
+        }
+        member
     };
     json!({"group": view.group, "state": view.state, "type": view.kind, "assignor": view.assignor,
         "coordinator": view.coordinator, "lag": view.lag(), "lag_seconds": view.lag_seconds(),
@@ -115,6 +137,7 @@ mod tests {
             client_id: "ringlog".to_owned(),
             host: "/127.0.0.1".to_owned(),
             parts: [("orders".to_owned(), vec![0])].into(),
+            tasks: None,
         };
         let row = PartitionProgress {
             topic: "orders".to_owned(),
@@ -124,7 +147,7 @@ mod tests {
             end: Some(5),
             lag: Some(2),
             lag_seconds: Some(12.5),
-            member: Some(0),
+            members: vec![0],
         };
         GroupDescription {
             group: "pay".to_owned(),

@@ -1,7 +1,8 @@
-//! `ringlog group`: lists, describes and deletes consumer groups, and resets their offsets.
+//! `ringlog group`: lists, describes and deletes groups of all types, and resets their offsets.
 //!
 //! | File | Purpose |
 //! |---|---|
+//! | `membership` | Fetches the state and members of each type of group |
 //! | `view` | Collects a group's state, members, committed offsets and lag |
 //! | `describe` | Prints groups as tables or JSON |
 //! | `selector` | Parses and resolves partition selectors such as `orders:0,2` |
@@ -11,6 +12,7 @@
 //! A reset requires `--execute` and an empty group. A deletion requires confirmation or `--yes`.
 
 mod describe;
+mod membership;
 mod offsets_file;
 mod reset;
 mod selector;
@@ -52,6 +54,9 @@ enum GroupCommand {
         /// List only groups in this state, such as Stable or Empty; may be repeated
         #[arg(long, alias = "states", value_name = "STATE", value_delimiter = ',')]
         state: Vec<GroupStateFilter>,
+        /// List only groups of this type; may be repeated
+        #[arg(long = "type", value_name = "TYPE", value_delimiter = ',', ignore_case = true, value_parser = TYPES)]
+        types: Vec<String>,
     },
     /// Show members, assignments, committed offsets, and lag in records and in seconds
     Describe {
@@ -73,6 +78,8 @@ enum GroupCommand {
         if_exists: bool,
     },
 }
+
+const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
 /// A state of a group, in Kafka's words.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -107,9 +114,10 @@ pub fn run(args: &GroupArgs) -> anyhow::Result<()> {
     let mut cluster = Cluster::connect(&args.brokers)?;
     let look = args.output.look();
     match &args.command {
-        GroupCommand::List { groups, state } => {
+        GroupCommand::List { groups, state, types } => {
             let mut found = list(&mut cluster, state)?;
             found.retain(|g| groups.is_empty() || groups.iter().any(|pattern| pattern.takes(&g.name)));
+            found.retain(|g| types.is_empty() || types.iter().any(|kind| g.has_type(kind)));
             if look.is_json() {
                 let groups: Vec<_> = found
                     .iter()
@@ -171,10 +179,16 @@ struct GroupListing {
     name: String,
     /// Empty from brokers before Kafka 2.6.
     state: String,
-    /// `classic` or `consumer`; empty from brokers before Kafka 4.0.
+    /// One of [`TYPES`]; empty from brokers before Kafka 4.0.
     kind: String,
     protocol_type: String,
     coordinator: i32,
+}
+
+impl GroupListing {
+    fn has_type(&self, kind: &str) -> bool {
+        kind.eq_ignore_ascii_case(if self.kind.is_empty() { "classic" } else { &self.kind })
+    }
 }
 
 /// Every broker lists the groups that it coordinates.

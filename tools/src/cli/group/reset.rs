@@ -1,17 +1,18 @@
-//! Where a group is to go on reading, as kafka-consumer-groups does it: without `--execute` only the plan is
-//! shown; a group with members is refused, because they would commit over it.
+//! Resets committed offsets, or a share group's start offsets, as Kafka's tools do. The group must be empty,
+//! because its members would overwrite the new offsets.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::{ArgGroup, Args};
+use perf::load::share::offsets::set_start_offsets;
 use serde_json::json;
 use wire::list_offsets::{EARLIEST, LATEST};
 use wire::{ErrorCode, offset_commit};
 
 use super::selector::{PartitionSelector, places};
-use super::{offsets_file, view};
+use super::{membership, offsets_file, view};
 use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused, until_ready};
 use crate::cli::exit::UsageError;
 use crate::cli::output::{OutputFormat, print_json};
@@ -23,7 +24,7 @@ use crate::cli::time_args::{TimeAgoArg, TimestampArg};
 #[command(group = ArgGroup::new("to").required(true))]
 #[command(group = ArgGroup::new("scope").required(true).multiple(true).args(["topic", "all_topics", "from_file"]))]
 pub(super) struct ResetArgs {
-    /// Consumer group ID
+    /// Group ID
     #[arg(required = true)]
     group: Option<String>,
     /// Consumer group ID, in the syntax of kafka-consumer-groups
@@ -60,6 +61,9 @@ pub(super) struct ResetArgs {
     /// Reset to the offsets in a CSV file of topic,partition,offset lines, as written by --export
     #[arg(long, group = "to", value_name = "FILE", conflicts_with_all = ["topic", "all_topics"])]
     from_file: Option<PathBuf>,
+    /// Create a share group if the group does not exist; the type of an existing group is detected
+    #[arg(long)]
+    share: bool,
     /// Commit the new offsets
     #[arg(long, conflicts_with = "dry_run")]
     execute: bool,
@@ -88,14 +92,12 @@ struct OffsetReset {
 pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: OutputFormat) -> anyhow::Result<()> {
     args.to_datetime.iter().for_each(|moment| moment.tell_if_unlikely());
     let coordinator = cluster.coordinator(args.group())?;
-    let state = view::state(cluster, coordinator, args.group())?;
-    if let Some(state) = state.filter(|s| s != "Empty" && s != "Dead") {
-        bail!(
-            "group {} is {state}: only an empty group can be reset, so stop its consumers first",
-            args.group()
-        );
-    }
-    let current = view::committed(cluster, coordinator, args.group())?;
+    let is_share = check_group(cluster, coordinator, args)? == membership::SHARE;
+    let current = if is_share {
+        view::share_offsets(cluster, coordinator, args.group())?.0
+    } else {
+        view::committed(cluster, coordinator, args.group())?
+    };
     let wanted: BTreeMap<NamedPartition, Option<i64>> = match &args.from_file {
         Some(file) => {
             let wanted = offsets_file::read(file, args.group())?;
@@ -117,7 +119,10 @@ pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: OutputFormat) -
         bail!("group {} has no committed offsets; select topics with --topic", args.group());
     }
     let steps = plan(cluster, args, &current, &wanted)?;
-    if args.execute {
+    if args.execute && is_share {
+        let offsets = steps.iter().map(|step| (step.place.0.as_str(), step.place.1, step.to));
+        set_start_offsets(cluster.node(coordinator)?, args.group(), offsets)?;
+    } else if args.execute {
         commit(cluster, coordinator, args.group(), &steps)?;
     }
     show(args, &steps, look);
@@ -127,7 +132,25 @@ pub(super) fn run(cluster: &mut Cluster, args: &ResetArgs, look: OutputFormat) -
     Ok(())
 }
 
-/// What would be committed: within the offsets that each partition has, as Kafka's tool does.
+/// Checks that the group can be reset, and returns the type that it has or will have.
+fn check_group(cluster: &mut Cluster, coordinator: i32, args: &ResetArgs) -> anyhow::Result<&'static str> {
+    let name = args.group();
+    let Some(group) = membership::fetch(cluster, coordinator, name)? else {
+        return Ok(if args.share { membership::SHARE } else { "classic" });
+    };
+    if args.share && group.kind != membership::SHARE {
+        bail!("group {name} is a {} group, not a share group; omit --share or use another ID", group.kind);
+    }
+    if group.state != "Empty" && group.state != "Dead" {
+        bail!(
+            "group {name} is {}: only an empty group can be reset, so stop its consumers first",
+            group.state
+        );
+    }
+    Ok(group.kind)
+}
+
+/// Computes the new offsets, clamped to each partition's log, as Kafka's tool does.
 fn plan(
     cluster: &mut Cluster,
     args: &ResetArgs,

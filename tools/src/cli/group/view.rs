@@ -1,13 +1,14 @@
-//! A group in full, put together from the answers of its coordinator and of the partitions' leaders.
+//! Combines a group's members and offsets with the log offsets of its partitions.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use perf::load::client::ClientError;
 use perf::load::clock::wall_ms;
-use perf::load::group::assignment::{AssignedPartitions, decode_assignment};
 use perf::load::group::requests::{OFFSET_FETCH_BY_NAME, committed_offsets, offset_fetch_request};
-use wire::{ApiKey, ErrorCode, consumer_group_describe, describe_groups, offset_fetch};
+use perf::load::share::offsets::{progress, progress_request};
+use wire::{ErrorCode, offset_fetch};
 
+use super::membership::{self, Member, Membership, SHARE};
 use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused, until_ready};
 use crate::cli::time_lag;
 
@@ -16,36 +17,28 @@ pub(super) struct GroupDescription {
     pub(super) group: String,
     pub(super) coordinator: i32,
     pub(super) address: String,
-    /// In Kafka's words: Stable, Empty, PreparingRebalance …
+    /// Kafka's name of the state, such as `Stable`.
     pub(super) state: String,
-    /// `classic` or `consumer`, the KIP-848 protocol.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub(super) kind: &'static str,
     pub(super) assignor: String,
     pub(super) members: Vec<Member>,
     pub(super) rows: Vec<PartitionProgress>,
 }
 
-/// A member and its part.
-pub(super) struct Member {
-    pub(super) id: String,
-    pub(super) instance: Option<String>,
-    pub(super) client_id: String,
-    pub(super) host: String,
-    pub(super) parts: AssignedPartitions,
-}
-
 /// A partition that the group has committed, or that a member has.
 pub(super) struct PartitionProgress {
     pub(super) topic: String,
     pub(super) partition: i32,
+    /// The committed offset, or a share group's start offset.
     pub(super) committed: Option<i64>,
     pub(super) start: Option<i64>,
     pub(super) end: Option<i64>,
     pub(super) lag: Option<i64>,
     /// How long the oldest record that is not read has been waiting.
     pub(super) lag_seconds: Option<f64>,
-    /// Index of the member that has it.
-    pub(super) member: Option<usize>,
+    /// The indexes of the assigned members. Only a share group can have several.
+    pub(super) members: Vec<usize>,
 }
 
 impl GroupDescription {
@@ -61,65 +54,93 @@ impl GroupDescription {
     }
 }
 
-/// Looks at a group from all sides.
+/// Describes a group of any type, with its lag.
 pub(super) fn view(cluster: &mut Cluster, group: &str) -> Result<GroupDescription, ClientError> {
     let coordinator = cluster.coordinator(group)?;
-    let mut view = match of_new_protocol(cluster, coordinator, group)? {
-        Some(view) => view,
-        None => of_classic(cluster, coordinator, group)?,
+    let Membership { kind, state, assignor, mut members } =
+        membership::fetch(cluster, coordinator, group)?
+            .ok_or_else(|| refused(format!("describe group {group}"), ErrorCode::GroupIdNotFound, None))?;
+    let (offsets, share_lags) = if kind == SHARE {
+        share_offsets(cluster, coordinator, group)?
+    } else {
+        (committed(cluster, coordinator, group)?, BTreeMap::new())
     };
-    view.address = cluster.address(coordinator).to_owned();
-    let committed = committed(cluster, coordinator, group)?;
-    let mut places: BTreeSet<NamedPartition> = committed.keys().cloned().collect();
-    let mut owners: HashMap<NamedPartition, usize> = HashMap::new();
-    for (at, member) in view.members.iter().enumerate() {
-        for (topic, partitions) in &member.parts {
-            for partition in partitions {
-                owners.insert((topic.clone(), *partition), at);
-                places.insert((topic.clone(), *partition));
+    let assigned = members.iter().flat_map(|member| member.parts.keys());
+    let names: BTreeSet<String> = assigned.chain(offsets.keys().map(|(topic, _)| topic)).cloned().collect();
+    let topics = if names.is_empty() { Vec::new() } else { cluster.topics(Some(&Vec::from_iter(names)))? };
+    remove_missing_inputs(&mut members, &topics);
+    let rows = rows(cluster, &topics, &members, &offsets, &share_lags)?;
+    let address = cluster.address(coordinator).to_owned();
+    Ok(GroupDescription {
+        group: group.to_owned(),
+        coordinator,
+        address,
+        state,
+        kind,
+        assignor,
+        members,
+        rows,
+    })
+}
+
+/// A subtopology has as many tasks as its largest input topic has partitions, so some tasks skip the smaller topics.
+fn remove_missing_inputs(members: &mut [Member], topics: &[TopicInfo]) {
+    for member in members.iter_mut().filter(|member| member.tasks.is_some()) {
+        for topic in topics {
+            if let Some(partitions) = member.parts.get_mut(&topic.name) {
+                partitions.retain(|&index| (index as usize) < topic.partitions.len());
             }
         }
     }
-    view.rows = rows(cluster, places, &committed, &owners)?;
-    Ok(view)
+}
+
+fn members_by_partition(members: &[Member]) -> BTreeMap<NamedPartition, Vec<usize>> {
+    let mut assigned: BTreeMap<NamedPartition, Vec<usize>> = BTreeMap::new();
+    for (index, member) in members.iter().enumerate() {
+        for (topic, partitions) in &member.parts {
+            for partition in partitions {
+                assigned.entry((topic.clone(), *partition)).or_default().push(index);
+            }
+        }
+    }
+    assigned
 }
 
 fn rows(
     cluster: &mut Cluster,
-    places: BTreeSet<NamedPartition>,
+    topics: &[TopicInfo],
+    members: &[Member],
     committed: &BTreeMap<NamedPartition, i64>,
-    owners: &HashMap<NamedPartition, usize>,
+    share_lags: &BTreeMap<NamedPartition, i64>,
 ) -> Result<Vec<PartitionProgress>, ClientError> {
-    let names: BTreeSet<String> = places.iter().map(|(topic, _)| topic.clone()).collect();
-    let names: Vec<String> = names.into_iter().collect();
-    let topics: Vec<TopicInfo> = if names.is_empty() { Vec::new() } else { cluster.topics(Some(&names))? };
-    let list: Vec<NamedPartition> = places.iter().cloned().collect();
-    let starts = cluster.offsets(&topics, &list, wire::list_offsets::EARLIEST)?;
-    let ends = cluster.offsets(&topics, &list, wire::list_offsets::LATEST)?;
+    let mut assigned = members_by_partition(members);
+    let list = Vec::from_iter(committed.keys().chain(assigned.keys()).cloned().collect::<BTreeSet<_>>());
+    let starts = cluster.offsets(topics, &list, wire::list_offsets::EARLIEST)?;
+    let ends = cluster.offsets(topics, &list, wire::list_offsets::LATEST)?;
     let mut waiting = HashMap::new();
     for place in &list {
         if let (Some(at), Some(start), Some(end)) =
             (committed.get(place), starts.known(place), ends.known(place))
             && start.max(*at) < end
         {
-            // What retention has taken waits no longer.
             waiting.insert(place.clone(), start.max(*at));
         }
     }
-    let written = time_lag::written_at(cluster, &topics, &waiting)?;
+    let written = time_lag::written_at(cluster, topics, &waiting)?;
     let now = wall_ms();
     let row = |place: NamedPartition| {
         let (committed, end) = (committed.get(&place).copied(), ends.known(&place));
         let start = starts.known(&place);
-        // What lies below the log start is gone: nobody can read it any more.
+        // Records below the log start offset can no longer be consumed.
         let from = committed.map(|committed| start.map_or(committed, |start| start.max(committed)));
         let lag = from.zip(end).map(|(from, end)| end.saturating_sub(from).max(0));
+        let lag = lag.into_iter().chain(share_lags.get(&place).copied()).min();
         let lag_seconds = match lag {
             Some(0) => Some(0.0),
             Some(_) => written.get(&place).map(|at| (now - at).max(0) as f64 / 1000.0),
             None => None,
         };
-        let member = owners.get(&place).copied();
+        let members = assigned.remove(&place).unwrap_or_default();
         PartitionProgress {
             topic: place.0,
             partition: place.1,
@@ -128,13 +149,31 @@ fn rows(
             end,
             lag,
             lag_seconds,
-            member,
+            members,
         }
     };
     Ok(list.into_iter().map(row).collect())
 }
 
-/// What a group has committed; partitions without a commit are missing.
+type ByPartition = BTreeMap<NamedPartition, i64>;
+
+/// A share group's start offsets, and its lag where the broker reports it.
+pub(super) fn share_offsets(
+    cluster: &mut Cluster,
+    coordinator: i32,
+    group: &str,
+) -> Result<(ByPartition, ByPartition), ClientError> {
+    let (_, found) = until_ready(|| {
+        let found = progress(&cluster.node(coordinator)?.call(&progress_request(group))?);
+        Ok((found.as_ref().err().copied().unwrap_or_default(), found))
+    })?;
+    let found =
+        found.map_err(|code| refused(format!("fetch the offsets of share group {group}"), code, None))?;
+    let starts = found.iter().map(|(key, p)| (key.clone(), p.start_offset)).collect();
+    Ok((starts, found.into_iter().filter(|(_, p)| p.lag >= 0).map(|(key, p)| (key, p.lag)).collect()))
+}
+
+/// A group's committed offsets. Partitions without one are absent.
 pub(in crate::cli) fn committed(
     cluster: &mut Cluster,
     coordinator: i32,
@@ -153,102 +192,4 @@ pub(in crate::cli) fn committed(
         return Err(refused(format!("fetch the committed offsets of group {group}"), code, None));
     }
     Ok(found)
-}
-
-/// The state of a group; `None` if there is no such group.
-pub(super) fn state(
-    cluster: &mut Cluster,
-    coordinator: i32,
-    group: &str,
-) -> Result<Option<String>, ClientError> {
-    if let Some(view) = of_new_protocol(cluster, coordinator, group)? {
-        return Ok(Some(view.state));
-    }
-    match of_classic(cluster, coordinator, group) {
-        Ok(view) => Ok(Some(view.state)),
-        Err(ClientError::Refused { code: ErrorCode::GroupIdNotFound, .. }) => Ok(None),
-        Err(e) => Err(e),
-    }
-}
-
-fn of_classic(cluster: &mut Cluster, coordinator: i32, group: &str) -> Result<GroupDescription, ClientError> {
-    let (code, view) = until_ready(|| {
-        let request = describe_groups::Request { groups: vec![group], ..describe_groups::Request::default() };
-        let answer: describe_groups::Response<'_> = cluster.node(coordinator)?.call(&request)?;
-        let Some(found) = answer.groups.into_iter().next() else {
-            return Ok((ErrorCode::GroupIdNotFound, None));
-        };
-        let member = |m: describe_groups::DescribedMember<'_>| Member {
-            id: m.member_id.into_owned(),
-            instance: m.group_instance_id.map(std::borrow::Cow::into_owned),
-            client_id: m.client_id.into_owned(),
-            host: m.client_host.into_owned(),
-            // Members of other kinds, such as Connect's workers, say something else here.
-            parts: decode_assignment(&m.member_assignment).unwrap_or_default(),
-        };
-        // Before version 6 a group that does not exist is "Dead".
-        let code = if found.group_state == "Dead" { ErrorCode::GroupIdNotFound } else { found.error_code };
-        let view = GroupDescription {
-            group: group.to_owned(),
-            coordinator,
-            address: String::new(),
-            state: found.group_state.into_owned(),
-            kind: "classic",
-            assignor: found.protocol_data.into_owned(),
-            members: found.members.into_iter().map(member).collect(),
-            rows: Vec::new(),
-        };
-        Ok((code, Some(view)))
-    })?;
-    match view {
-        Some(view) if !code.is_err() => Ok(view),
-        _ => Err(refused(format!("describe group {group}"), code, None)),
-    }
-}
-
-/// A group of the KIP-848 protocol; `None` if it is not one, or if the broker knows none.
-fn of_new_protocol(
-    cluster: &mut Cluster,
-    coordinator: i32,
-    group: &str,
-) -> Result<Option<GroupDescription>, ClientError> {
-    if cluster.node(coordinator)?.versions().of(ApiKey::ConsumerGroupDescribe).is_none() {
-        return Ok(None);
-    }
-    let (code, view) = until_ready(|| {
-        let request = consumer_group_describe::Request {
-            group_ids: vec![group],
-            ..consumer_group_describe::Request::default()
-        };
-        let answer: consumer_group_describe::Response<'_> = cluster.node(coordinator)?.call(&request)?;
-        let Some(found) = answer.groups.into_iter().next() else {
-            return Ok((ErrorCode::GroupIdNotFound, None));
-        };
-        let parts = |a: consumer_group_describe::Assignment<'_>| -> AssignedPartitions {
-            a.topic_partitions.into_iter().map(|t| (t.topic_name.into_owned(), t.partitions)).collect()
-        };
-        let member = |m: consumer_group_describe::Member<'_>| Member {
-            id: m.member_id.into_owned(),
-            instance: m.instance_id.map(std::borrow::Cow::into_owned),
-            client_id: m.client_id.into_owned(),
-            host: m.client_host.into_owned(),
-            parts: parts(m.assignment),
-        };
-        let view = GroupDescription {
-            group: group.to_owned(),
-            coordinator,
-            address: String::new(),
-            state: found.group_state.into_owned(),
-            kind: "consumer",
-            assignor: found.assignor_name.into_owned(),
-            members: found.members.into_iter().map(member).collect(),
-            rows: Vec::new(),
-        };
-        Ok((found.error_code, Some(view)))
-    })?;
-    match (code, view) {
-        (ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion, _) | (_, None) => Ok(None),
-        (code, Some(_)) if code.is_err() => Err(refused(format!("describe group {group}"), code, None)),
-        (_, view) => Ok(view),
-    }
 }
