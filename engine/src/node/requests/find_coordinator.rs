@@ -3,9 +3,10 @@
 use std::borrow::Cow;
 
 use wire::ErrorCode;
-use wire::find_coordinator::{Coordinator, KEY_GROUP, KEY_TRANSACTION, Request, Response};
+use wire::find_coordinator::{Coordinator, KEY_GROUP, KEY_SHARE, KEY_TRANSACTION, Request, Response};
 
 use super::call::{ApiCall, RequestError, RequestPacer};
+use super::permit::Permit;
 use super::{group, internal_topics};
 use crate::io::Runtime;
 use crate::metadata::Operation;
@@ -20,32 +21,23 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     let version = call.version();
     let request: Request<'_> = call.decode()?;
     RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.coordinator_keys.len())?;
-    let found = match request.key_type {
-        KEY_GROUP => ensure_topic(&call, OFFSETS_TOPIC).await,
-        KEY_TRANSACTION => ensure_topic(&call, TRANSACTIONS_TOPIC).await,
-        _ => Err((ErrorCode::InvalidRequest, "unknown coordinator type")),
-    };
-    let permit = call.permit();
-    let authorize = |key: &str| match request.key_type {
-        KEY_GROUP => permit.group(Operation::Describe, key),
-        KEY_TRANSACTION => permit.transactional_id(Operation::Describe, key),
-        _ => Ok(()),
-    };
-    let find = |key: &str| {
-        let authorized =
-            authorize(key).map_err(|code| (code, "not authorized to describe the coordinator key"));
-        coordinator(&call, request.key_type, key, authorized.and(found))
-    };
+    let keys = if version >= 4 { &request.coordinator_keys[..] } else { std::slice::from_ref(&request.key) };
+    let (permit, mut pacer) = (call.permit(), RequestPacer::begin(call.core));
+    let (mut coordinators, mut topic_created) = (Vec::with_capacity(keys.len()), None);
+    for key in keys {
+        // Only an authorized client may cause the internal topic to be created.
+        let found = match (authorize(&permit, request.key_type, key), topic_created) {
+            (Err(error), _) => Err(error),
+            (Ok(_), Some(result)) => result,
+            (Ok(topic), None) => *topic_created.insert(ensure_topic(&call, topic).await),
+        };
+        coordinators.push(coordinator(&call, request.key_type, key, found));
+        pacer.step().await;
+    }
     let response = if version >= 4 {
-        let (mut coordinators, mut pacer) =
-            (Vec::with_capacity(request.coordinator_keys.len()), RequestPacer::begin(call.core));
-        for key in &request.coordinator_keys {
-            coordinators.push(find(key));
-            pacer.step().await;
-        }
         Response { coordinators, ..Response::default() }
     } else {
-        let result = find(request.key);
+        let result = coordinators.remove(0);
         Response {
             error_code: result.error_code,
             error_message: result.error_message,
@@ -57,6 +49,22 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     };
     call.respond(&response);
     Ok(())
+}
+
+/// Authorizes the lookup of a key, and returns the internal topic that stores it.
+fn authorize(permit: &Permit, key_type: i8, key: &str) -> Result<&'static str, (ErrorCode, &'static str)> {
+    let authorized = match key_type {
+        KEY_GROUP => permit.group(Operation::Describe, key).map(|()| OFFSETS_TOPIC),
+        KEY_TRANSACTION => permit.transactional_id(Operation::Describe, key).map(|()| TRANSACTIONS_TOPIC),
+        KEY_SHARE => {
+            return Err((
+                ErrorCode::InvalidRequest,
+                "there is no share coordinator; the group coordinator stores share state",
+            ));
+        }
+        _ => return Err((ErrorCode::InvalidRequest, "unknown coordinator type")),
+    };
+    authorized.map_err(|code| (code, "not authorized to describe the coordinator key"))
 }
 
 /// Creates the coordinator's internal topic if it does not exist.
