@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use super::change::GroupChange;
 use super::classic::{Group, release};
-use super::consumer::{CONSUMER, Change, ConsumerGroup, Step};
+use super::consumer::{CONSUMER, ConsumerGroup};
 use super::context::GroupContext;
 use super::coordinator::Coordinator;
 use super::join;
+use super::managed::{ManagedGroup, Step};
 use super::migrate::{self, GroupUpgradeError};
 use super::request::{ConsumerHeartbeatRequest, GroupRequest, LeavingMember, MemberRef};
 use super::response::{Effect, GroupError, GroupRejection, GroupResponse, LeaveResult};
@@ -25,20 +27,23 @@ impl Coordinator {
         if let GroupRequest::Join(join) = &ask {
             self.look_for_patterns(&join.who.group, None, steady);
         }
-        let place = self.place(steady, now.wall);
-        let Some(group) = self.groups.get(ask.group()).and_then(|g| g.consumer.as_ref()) else {
+        let place = self.step_context(steady, now.wall);
+        let Some(group) = self.groups.get(ask.group()).filter(|g| g.managed().is_some()) else {
             return Some(ask);
         };
+        if matches!(ask, GroupRequest::Join(_)) && group.is_empty() && group.share.is_none() {
+            // An empty group becomes classic again and keeps its offsets. The join is handled afterwards.
+            let (name, step) = (group.name.clone(), Step { changes: group.end(), ..Step::default() });
+            self.enqueue(now, token, ask);
+            self.start_step(now, None, &name, step, out);
+            return None;
+        }
+        let Some(group) = &group.consumer else { return Some(ask) };
         match &ask {
-            GroupRequest::Join(join) if group.members.is_empty() => {
-                // Nobody is in it: it is classic again, then the join is one like any other.
-                let step = Step { changes: group.end(), ..Step::default() };
-                let name = join.who.group.clone();
-                self.wait(&name, token, ask);
-                self.take(now, None, &name, step, out);
-            }
             GroupRequest::Join(join) => match group.join(join, &place) {
-                Ok(step) => self.take(now, Some(token), &join.who.group, step, out),
+                Ok(step) => {
+                    self.start_step(now, Some(token), &join.who.group, step.map(GroupChange::Consumer), out)
+                }
                 Err(error) => {
                     let answer = GroupResponse::Join(Err((error, join.who.member.clone())));
                     out.push(Effect::Answer(token, answer));
@@ -66,14 +71,10 @@ impl Coordinator {
                 let answer = GroupResponse::Leave(Ok(members.iter().zip(&ids).map(told).collect()));
                 let gone: Vec<String> = gone.into_iter().collect();
                 let mut step = if gone.is_empty() { Step::default() } else { group.without(&gone, &place) };
-                step.answer = Some(answer);
-                self.take(now, Some(token), name, step, out);
+                step.response = Some(answer);
+                self.start_step(now, Some(token), name, step.map(GroupChange::Consumer), out);
             }
-            GroupRequest::ConsumerHeartbeat(_)
-            | GroupRequest::Commit(_)
-            | GroupRequest::EndTransaction(_)
-            | GroupRequest::Delete { .. }
-            | GroupRequest::DeleteOffsets { .. } => return Some(ask),
+            _ => return Some(ask),
         }
         None
     }
@@ -97,9 +98,9 @@ impl Coordinator {
         &mut self,
         now: Now,
         ask: &ConsumerHeartbeatRequest,
-    ) -> Result<Option<Vec<Change>>, GroupRejection> {
+    ) -> Result<Option<Vec<GroupChange>>, GroupRejection> {
         let steady = self.timers.steady(now.mono);
-        let place = self.place(steady, now.wall);
+        let place = self.step_context(steady, now.wall);
         let classic = self.groups.get(&ask.group).filter(|g| g.consumer.is_none() && !g.members.is_empty());
         let Some(group) = classic.filter(|_| ask.epoch == 0) else { return Ok(None) };
         let refuse = |reason: &str| {
@@ -136,26 +137,26 @@ impl Coordinator {
         let mut upgraded = ConsumerGroup::default();
         changes.iter().for_each(|change| upgraded.apply(change.clone()));
         upgraded.heartbeat(ask, &place)?;
-        Ok(Some(changes))
+        let changes = changes.into_iter().map(GroupChange::Consumer);
+        Ok(Some(std::iter::once(GroupChange::ClassicGone).chain(changes).collect()))
     }
 
-    /// Makes a group classic again in which nobody speaks the new protocol any more, if that is
-    /// allowed. Says whether it does.
-    pub(super) fn downgrade(&mut self, now: Now, name: &str, out: &mut Vec<Effect>) -> bool {
-        let Some(group) = self.groups.get(name).filter(|g| !g.is_stepping) else { return false };
-        let Some(consumer) = &group.consumer else { return false };
+    /// Converts a consumer group that has only classic members to a classic group, if the policy allows it.
+    pub(super) fn downgrade(&mut self, now: Now, name: &str, out: &mut Vec<Effect>) {
+        let Some(group) = self.groups.get(name).filter(|g| !g.is_stepping) else { return };
+        let Some(consumer) = &group.consumer else { return };
         if !self.settings.consumer.migration.downgrade {
-            return false;
+            return;
         }
         let comes =
             |ask: &GroupRequest| matches!(ask, GroupRequest::ConsumerHeartbeat(ask) if ask.epoch == 0);
         if group.waiting.iter().any(|(_, ask)| comes(ask)) {
-            return false;
+            return;
         }
-        let Some(classic) = migrate::downwards(name, consumer, &self.image, now.wall) else { return false };
-        let step = Step { changes: consumer.end(), becomes: Some(classic), ..Step::default() };
-        self.take(now, None, name, step, out);
-        true
+        let Some(classic) = migrate::downwards(name, consumer, &self.image, now.wall) else { return };
+        let mut changes = group.end();
+        changes.push(GroupChange::BecomeClassic(classic));
+        self.start_step(now, None, name, Step { changes, ..Step::default() }, out);
     }
 }
 

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::consumer::ConsumerGroup;
+use super::managed::ManagedGroup;
 use super::member::Member;
 use super::request::{GroupRequest, MemberRef, Protocol};
 use super::response::{
     DescribedMember, Effect, GroupDescription, GroupError, GroupResponse, OffsetAndMetadata,
 };
+use super::share::ShareGroup;
 use super::state::State;
+use super::streams::StreamsGroup;
 use super::timers::{Timer, Timers};
 use crate::base::{Instant, Token, WallMs};
 
@@ -35,11 +38,16 @@ pub(super) struct Group {
     /// An assignment is being made durable.
     pub(super) is_writing: bool,
     pub(super) offsets: BTreeMap<(String, i32), OffsetAndMetadata>,
-    /// Set while it is a group of the new protocol: what stands above is empty then.
+    /// At most one of the three managed groups is set, and the classic state is then empty. They are separate
+    /// fields so that the records of each type replay independently, whatever compaction has removed.
     pub(super) consumer: Option<Box<ConsumerGroup>>,
-    /// A step of the new protocol is being made durable.
+    pub(super) share: Option<Box<ShareGroup>>,
+    pub(super) streams: Option<Box<StreamsGroup>>,
+    /// A step or the group's deletion is being written.
     pub(super) is_stepping: bool,
-    /// Who waits for its turn meanwhile.
+    /// The group's deletion is being written.
+    pub(super) is_deleting: bool,
+    /// The requests that are queued while `is_stepping` is set.
     pub(super) waiting: VecDeque<(Token, GroupRequest)>,
 }
 
@@ -61,7 +69,10 @@ impl Group {
             is_writing: false,
             offsets: BTreeMap::new(),
             consumer: None,
+            share: None,
+            streams: None,
             is_stepping: false,
+            is_deleting: false,
             waiting: VecDeque::new(),
         }
     }
@@ -69,7 +80,7 @@ impl Group {
     /// Nobody is in it, of either protocol. Who was only given an id is not in it, as in Kafka: it may
     /// never come.
     pub(super) fn is_empty(&self) -> bool {
-        self.state == State::Empty && self.consumer.as_ref().is_none_or(|c| c.members.is_empty())
+        self.state == State::Empty && self.managed().is_none_or(|g| !g.has_members())
     }
 
     /// There is nothing that would have to be kept.
@@ -78,7 +89,7 @@ impl Group {
             && self.pending.is_empty()
             && self.offsets.is_empty()
             && self.generation == 0
-            && self.consumer.is_none()
+            && self.managed().is_none()
             && !self.is_stepping
             && self.waiting.is_empty()
     }
@@ -89,6 +100,8 @@ impl Group {
         *self = Group {
             offsets: std::mem::take(&mut self.offsets),
             consumer: self.consumer.take(),
+            share: self.share.take(),
+            streams: self.streams.take(),
             is_stepping: self.is_stepping,
             waiting: std::mem::take(&mut self.waiting),
             ..fresh
@@ -106,30 +119,60 @@ impl Group {
         }
     }
 
-    /// Makes what was replayed consistent, if it is not. Says whether it had to.
-    pub(super) fn mend(&mut self) -> bool {
-        let Some(consumer) = &mut self.consumer else { return false };
-        let mut mended = consumer.mend();
-        // Members of both protocols: those of the new one count.
-        let is_void = consumer.members.is_empty() && (consumer.epoch == 0 || !self.members.is_empty());
-        if is_void {
-            self.consumer = None;
-            mended = true;
-        } else if !self.members.is_empty() {
-            self.reset_classic();
-            mended = true;
+    /// Makes the replayed state consistent. Returns whether it had to change anything.
+    pub(super) fn repair(&mut self) -> bool {
+        let types_before = self.all_managed().count();
+        // Lost tombstones can leave several types under one name. A type with members takes precedence.
+        let has_members = !self.members.is_empty() || self.all_managed().any(|g| g.has_members());
+        self.share.take_if(|g| has_members && !g.has_members());
+        self.streams.take_if(|g| self.share.is_some() || (has_members && !g.has_members()));
+        let is_taken = self.share.is_some() || self.streams.is_some();
+        self.consumer
+            .take_if(|g| is_taken || (!g.has_members() && (has_members || g.epoch.max(g.target_epoch) <= 0)));
+        let mut repaired = self.all_managed().count() != types_before;
+        if let Some(managed) = self.managed_mut() {
+            repaired |= managed.repair();
+            if !self.members.is_empty() {
+                self.reset_classic();
+                repaired = true;
+            }
         }
-        mended
+        repaired
+    }
+
+    fn all_managed(&self) -> impl Iterator<Item = &dyn ManagedGroup> {
+        let consumer = self.consumer.as_deref().map(|g| g as &dyn ManagedGroup);
+        let share = self.share.as_deref().map(|g| g as &dyn ManagedGroup);
+        let streams = self.streams.as_deref().map(|g| g as &dyn ManagedGroup);
+        [consumer, share, streams].into_iter().flatten()
+    }
+
+    /// The consumer, share or streams group; `None` for a classic group.
+    pub(super) fn managed(&self) -> Option<&dyn ManagedGroup> {
+        self.all_managed().next()
+    }
+
+    pub(super) fn managed_mut(&mut self) -> Option<&mut dyn ManagedGroup> {
+        match (&mut self.consumer, &mut self.share, &mut self.streams) {
+            (Some(group), ..) => Some(&mut **group),
+            (_, Some(group), _) => Some(&mut **group),
+            (.., Some(group)) => Some(&mut **group),
+            (None, None, None) => None,
+        }
+    }
+
+    pub(super) fn managed_bytes(&self) -> usize {
+        self.managed().map_or(0, |g| g.member_bytes())
     }
 
     /// The type of its members' protocol, if there were ever any.
     pub(super) fn kind(&self) -> Option<&str> {
-        if self.consumer.is_some() { Some("consumer") } else { self.protocol_type.as_deref() }
+        self.managed().map(|g| g.group_type()).or(self.protocol_type.as_deref())
     }
 
     /// The state in Kafka's words.
     pub(super) fn state_name(&self) -> &'static str {
-        self.consumer.as_ref().map_or(self.state.name(), |c| c.state())
+        self.managed().map_or(self.state.name(), |g| g.state())
     }
 
     /// Whether a member is who it says it is, in the generation that it says.
@@ -183,8 +226,8 @@ impl Group {
 
     /// The topics that somebody reads, `None` if it may be any.
     pub(super) fn subscribed(&self) -> Option<BTreeSet<String>> {
-        if let Some(consumer) = &self.consumer {
-            return Some(consumer.subscribed());
+        if let Some(managed) = self.managed() {
+            return Some(managed.subscribed());
         }
         if self.protocol_type.as_deref() != Some("consumer") {
             return Some(BTreeSet::new());
@@ -250,12 +293,13 @@ impl Group {
 
     /// Asserts what must hold between any two events.
     pub(super) fn assert_consistent(&self) {
-        if let Some(consumer) = &self.consumer {
+        if let Some(managed) = self.managed() {
             assert!(
                 self.members.is_empty() && self.state == State::Empty,
-                "a consumer group still has classic group state"
+                "a managed group still has classic group state"
             );
-            consumer.assert_consistent();
+            assert_eq!(self.all_managed().count(), 1, "a group has several types");
+            managed.assert_consistent();
         }
         assert!(
             self.is_stepping || self.waiting.is_empty(),

@@ -4,17 +4,15 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::consumer;
+use super::change::GroupChange;
 use super::limits::ENDS_BYTES;
+use super::managed::{Record, Step};
 use super::request::{CommitOffset, TransactionEnd};
 use super::response::{Effect, GroupResponse, OffsetResult};
 use super::timers::Timers;
-use crate::base::{AppendId, Instant, ProducerId, Token, WallMs};
+use crate::base::{AppendId, Instant, PartitionKey, ProducerId, Token, WallMs};
 use crate::config::GroupSettings;
 use crate::metadata::Image;
-
-/// A record: key, and value or its end.
-pub(super) type Record = (Vec<u8>, Option<Vec<u8>>);
 
 /// What happens when records are durable.
 #[derive(Debug)]
@@ -49,11 +47,16 @@ pub(super) enum AfterAppend {
         token: Option<Token>,
         group: String,
     },
-    /// A step of the new protocol.
+    /// A step of a managed group.
     Stepped {
         token: Option<Token>,
         group: String,
-        step: consumer::Step,
+        step: Step<GroupChange>,
+    },
+    /// Staged updates of share partitions, by group.
+    ShareState {
+        staged: Vec<(String, PartitionKey)>,
+        response: Option<(Token, GroupResponse)>,
     },
 }
 

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use wire::DecodeError;
 use wire::stored::group::Key;
+use wire::stored::share_group::STATE_KEY;
 
+use super::change::GroupChange;
 use super::classic::Group;
 use super::context::{AfterAppend, Appends, GroupContext};
 use super::limits::{GROUP_ID_BYTES_MAX, GROUPS_MAX, PROTOCOLS_MAX, RETRY, TEXT_BYTES_MAX};
@@ -16,6 +18,7 @@ use super::response::{
     DescribedConsumerGroup, Effect, FetchedOffsets, GroupDescription, GroupError, GroupListing,
     GroupResponse, LeaveResult, OffsetAndMetadata,
 };
+use super::share::ShareStateStore;
 use super::timers::{Timer, Timers};
 use super::{consumer, join, stored};
 use crate::base::{AppendId, Bug, Instant, Now, ProducerId, Token, WallMs, planted};
@@ -42,6 +45,7 @@ pub struct Coordinator {
     pub(super) appends: Appends,
     /// What is committed in transactions that are open.
     pub(super) open: PendingTxnOffsets,
+    pub(super) share_states: ShareStateStore,
     pub(super) member_bytes: usize,
     /// Bytes of requests that wait for their turn.
     pub(super) waiting_bytes: usize,
@@ -76,6 +80,7 @@ impl Coordinator {
             timers: Timers::default(),
             appends: Appends::default(),
             open: PendingTxnOffsets::default(),
+            share_states: ShareStateStore::default(),
             member_bytes: 0,
             waiting_bytes: 0,
             image: Image::default(),
@@ -95,6 +100,8 @@ impl Coordinator {
             };
             let overrides = image.group_configs().iter().map(of_group).collect();
             consumer.overrides = overrides;
+            self.settings.share.set_overrides(image.group_configs());
+            self.settings.streams.set_overrides(image.group_configs());
         }
         self.image = image;
     }
@@ -113,14 +120,14 @@ impl Coordinator {
             group: g.name.clone(),
             protocol_type: g.kind().unwrap_or_default().to_owned(),
             state: g.state_name(),
-            group_type: if g.consumer.is_some() { "consumer" } else { "classic" },
+            group_type: g.managed().map_or("classic", |managed| managed.group_type()),
         })
     }
 
     /// A classic group in full, `None` if there is none.
     #[must_use]
     pub fn describe(&self, group: &str) -> Option<GroupDescription> {
-        self.groups.get(group).filter(|g| g.consumer.is_none()).map(Group::describe)
+        self.groups.get(group).filter(|g| g.managed().is_none()).map(Group::describe)
     }
 
     /// A group of the new protocol in full, `None` if there is none.
@@ -135,10 +142,10 @@ impl Coordinator {
     /// # Errors
     /// UNKNOWN_MEMBER_ID, STALE_MEMBER_EPOCH; ILLEGAL_GENERATION for one of the classic protocol.
     pub fn may_fetch(&self, group: &str, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
-        match (self.groups.get(group).and_then(|g| g.consumer.as_ref()), member) {
+        match (self.groups.get(group).and_then(Group::managed), member) {
             (None, _) => Ok(()),
             (Some(_), None | Some("")) if epoch < 0 => Ok(()),
-            (Some(consumer), member) => consumer.check_member_epoch(member.unwrap_or_default(), epoch),
+            (Some(managed), member) => managed.check_member_epoch(member.unwrap_or_default(), epoch),
         }
     }
 
@@ -167,9 +174,9 @@ impl Coordinator {
     pub fn check(&self) {
         self.groups.values().for_each(Group::assert_consistent);
         let classic = self.groups.values().flat_map(|g| g.members.values()).map(super::member::Member::bytes);
-        let consumers = self.groups.values().filter_map(|g| g.consumer.as_ref());
-        let bytes = classic.sum::<usize>() + consumers.map(|c| c.member_bytes()).sum::<usize>();
+        let bytes = classic.chain(self.groups.values().map(Group::managed_bytes)).sum::<usize>();
         assert_eq!(self.member_bytes, bytes, "member memory accounting is wrong");
+        self.share_states.assert_consistent();
         let nobody_waits = self.groups.values().all(|g| g.waiting.is_empty());
         assert_eq!(self.waiting_bytes == 0, nobody_waits, "queued request accounting is wrong");
     }
@@ -180,13 +187,14 @@ impl Coordinator {
     ///
     /// # Errors
     /// [`DecodeError`] for a record that is none of ours.
-    pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<ReplayOutcome, DecodeError> {
-        let key = Key::read(key)?;
-        if let Some((group, change)) = consumer::read(&key, value)? {
+    pub fn replay(&mut self, raw_key: &[u8], value: Option<&[u8]>) -> Result<ReplayOutcome, DecodeError> {
+        let key = Key::read(raw_key)?;
+        if let Some((group, change)) = GroupChange::read(&key, raw_key, value)? {
             self.replay_step(group, change);
             return Ok(ReplayOutcome::Applied);
         }
         match key {
+            Key::Unknown(STATE_KEY) => self.share_states.replay(raw_key, value)?,
             Key::Unknown(version) => return Ok(ReplayOutcome::Unknown(version)),
             Key::Offset(key) => {
                 let place = (key.topic.to_owned(), key.partition);
@@ -248,6 +256,10 @@ impl Coordinator {
         }
     }
 
+    fn is_managed(&self, name: &str) -> bool {
+        self.groups.get(name).is_some_and(|g| g.managed().is_some())
+    }
+
     pub(super) fn group_mut(&mut self, name: &str, since: WallMs) -> &mut Group {
         self.groups.entry(name.to_owned()).or_insert_with(|| Group::new(name.to_owned(), since))
     }
@@ -256,18 +268,23 @@ impl Coordinator {
     /// contradict each other, and were mended: a member about whom they do is to join again.
     pub fn loaded(&mut self, now: Now) -> Vec<String> {
         let mut out = Vec::new();
-        let damaged = self.groups.values_mut().filter_map(|g| g.mend().then(|| g.name.clone())).collect();
+        // Share state must stay reachable even if its group's records were lost.
+        for name in self.share_states.groups() {
+            let new = || Group::new(name.clone(), now.wall);
+            self.groups.entry(name.clone()).or_insert_with(new).share.get_or_insert_default();
+        }
+        let damaged = self.groups.values_mut().filter_map(|g| g.repair().then(|| g.name.clone())).collect();
         self.groups.retain(|_, g| !g.is_nothing());
         let (groups, mut desk) = self.desk(now, &mut out);
-        for group in groups.values_mut() {
+        for (name, group) in groups {
             for member in group.members.values_mut() {
                 *desk.member_bytes += member.bytes();
                 member.alive_until = desk.now.after(member.session);
                 join::watch(&group.name, member, &mut desk);
             }
-            if let Some(consumer) = &mut group.consumer {
-                *desk.member_bytes += consumer.member_bytes();
-                consumer.watch_all(&group.name, desk.settings, desk.now, desk.timers);
+            if let Some(managed) = group.managed_mut() {
+                *desk.member_bytes += managed.member_bytes();
+                managed.start_sessions(name, desk.settings, desk.now, desk.timers);
             }
         }
         self.check();
@@ -284,10 +301,19 @@ impl Coordinator {
             let answer = GroupResponse::Join(Err((error, join.who.member.clone())));
             return out.push(Effect::Answer(token, answer));
         }
-        let Some(ask) = self.in_turn(now, token, ask, out) else { return };
+        let Some(ask) = self.admit(now, token, ask, out) else { return };
         let Some(ask) = self.across(now, token, ask, out) else { return };
         match ask {
             GroupRequest::ConsumerHeartbeat(ask) => self.consumer_heartbeat(now, token, &ask, out),
+            GroupRequest::ShareHeartbeat(request) => self.share_heartbeat(now, token, &request, out),
+            GroupRequest::StreamsHeartbeat(request) => self.streams_heartbeat(now, token, &request, out),
+            GroupRequest::ShareState(requests) => self.update_share_state(now, token, requests, out),
+            GroupRequest::AlterShareOffsets { group, offsets } => {
+                self.alter_share_offsets(now, token, &group, offsets, out)
+            }
+            GroupRequest::DeleteShareOffsets { group, topics } => {
+                self.delete_share_offsets(now, token, &group, &topics, out)
+            }
             GroupRequest::Join(ask) => self.join(now, token, &ask, out),
             GroupRequest::Sync(ask) => {
                 let (groups, mut desk) = self.desk(now, out);
@@ -337,6 +363,9 @@ impl Coordinator {
             out.push(Effect::Answer(token, GroupResponse::Join(Err((error, ask.who.member.clone())))));
         };
         let name = &ask.who.group;
+        if self.is_managed(name) {
+            return refuse(GroupError::InconsistentGroupProtocol, out);
+        }
         if !self.groups.contains_key(name) {
             if !ask.who.member.is_empty() {
                 return refuse(GroupError::UnknownMemberId, out);
@@ -440,6 +469,9 @@ impl Coordinator {
                 }
                 out.push(Effect::Answer(token, GroupResponse::Commit(results)));
             }
+            AfterAppend::ShareState { staged, response } => {
+                self.share_state_appended(&staged, response, result, out)
+            }
             AfterAppend::Ended { token, end } => self.ended(token, end, result, out),
             AfterAppend::Forgotten { answer, group, partitions } => {
                 if result.is_ok() {
@@ -469,10 +501,10 @@ impl Coordinator {
         let steady = self.timers.steady(now.mono);
         while let Some((at, timer)) = self.timers.due(steady) {
             match timer {
-                Timer::Session { group, member } if self.is_consumer(&group) => {
-                    self.consumer_is_silent(now, &group, &member, at, out);
+                Timer::Session { group, member } if self.is_managed(&group) => {
+                    self.session_timer_fired(now, &group, &member, at, out);
                 }
-                Timer::Revoke { group, member } => self.consumer_clings(now, &group, &member, out),
+                Timer::Revoke { group, member } => self.revocation_timer_fired(now, &group, &member, out),
                 classic => self.classic_time_is_over(now, at, classic, out),
             }
         }

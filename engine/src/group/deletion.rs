@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::classic::Group;
-use super::context::{AfterAppend, Appends, Record};
+use super::context::{AfterAppend, Appends};
 use super::coordinator::Coordinator;
+use super::managed::Record;
 use super::response::{Effect, GroupError, GroupResponse, OffsetResult};
-use super::stored;
 use crate::base::{AppendId, Now, Token};
 
 impl Coordinator {
@@ -27,10 +27,13 @@ impl Coordinator {
         }
         let group = groups.get_mut(&name).expect("it exists");
         // Of either protocol: whoever joins finds what is left when this is durable.
-        group.is_stepping = true;
+        (group.is_stepping, group.is_deleting) = (true, true);
         let mut coming = desk.appends.commits_of(&name);
         coming.extend(open);
-        desk.append_ends(end_of(group, coming), AfterAppend::Gone { token: Some(token), group: name });
+        let end = end_of(group, coming);
+        let records = self.share_states.tombstones(&name).chain(end).collect();
+        let (_, mut desk) = self.desk(now, out);
+        desk.append_ends(records, AfterAppend::Gone { token: Some(token), group: name });
     }
 
     pub(super) fn delete_offsets(
@@ -42,10 +45,10 @@ impl Coordinator {
         out: &mut Vec<Effect>,
     ) {
         let (groups, mut desk) = self.desk(now, out);
-        let Some(group) = groups.get(name) else {
+        let Some(group) = groups.get(name).filter(|g| g.share.is_none()) else {
             return desk.answer(token, GroupResponse::DeleteOffsets(Err(GroupError::GroupIdNotFound)));
         };
-        if !group.is_empty() && group.kind() != Some("consumer") {
+        if !group.is_empty() && group.managed().is_none() && group.kind() != Some("consumer") {
             return desk.answer(token, GroupResponse::DeleteOffsets(Err(GroupError::NonEmptyGroup)));
         }
         let subscribed = group.subscribed();
@@ -71,11 +74,13 @@ impl Coordinator {
     /// Looks for offsets and groups that are no longer kept (`offsets.retention.check.interval.ms`).
     pub fn expire(&mut self, now: Now, out: &mut Vec<Effect>) {
         let retention = i64::try_from(self.settings.offsets_retention.as_millis()).unwrap_or(i64::MAX);
-        let open: BTreeSet<String> = self.open.all().map(|(group, _)| group.clone()).collect();
+        self.remove_deleted_share_topics(now, out);
+        // The offsets of an open transaction are not known yet, and share state never expires.
+        let in_transactions = self.open.all().map(|(group, _)| group);
+        let kept: BTreeSet<String> = in_transactions.chain(self.share_states.groups()).cloned().collect();
         let (groups, mut desk) = self.desk(now, out);
         let in_use = desk.appends.groups_that_commit();
-        // What an open transaction commits is not known yet.
-        for group in groups.values_mut().filter(|g| !g.is_stepping && !open.contains(&g.name)) {
+        for group in groups.values_mut().filter(|g| !g.is_stepping && !kept.contains(&g.name)) {
             let mut old = group.expired(retention, now.wall);
             if !old.is_empty() && in_use.contains(&group.name) {
                 // Their ends would come behind a commit that is on its way, and take it with them.
@@ -88,7 +93,7 @@ impl Coordinator {
                 if in_use.contains(&group.name) {
                     continue;
                 }
-                group.is_stepping = true;
+                (group.is_stepping, group.is_deleting) = (true, true);
                 let records = end_of(group, BTreeSet::new());
                 desk.append_ends(records, AfterAppend::Gone { token: None, group: group.name.clone() });
             } else if !old.is_empty() {
@@ -169,9 +174,6 @@ fn end_of(group: &Group, mut offsets: BTreeSet<(String, i32)>) -> Vec<Record> {
     offsets.extend(group.offsets.keys().cloned());
     let all: Vec<(String, i32)> = offsets.into_iter().collect();
     let mut records = group.tombstones(&all);
-    match &group.consumer {
-        None => records.push(stored::group_tombstone(&group.name)),
-        Some(consumer) => records.extend(consumer.end().iter().map(|change| change.to_record(&group.name))),
-    }
+    records.extend(group.end().iter().filter_map(|change| change.to_record(&group.name)));
     records
 }

@@ -9,7 +9,7 @@ pub(super) const NEW_MEMBER_JOIN: Duration = Duration::from_secs(300);
 pub(super) const PAUSE: Duration = Duration::from_secs(2);
 
 /// Longest group id, bytes: a record key holds it beside a topic name.
-pub(super) const GROUP_ID_BYTES_MAX: usize = 32_767;
+pub(crate) const GROUP_ID_BYTES_MAX: usize = 32_767;
 
 /// Longest id of a member that chose its own in the new protocol, bytes.
 pub(super) const MEMBER_ID_BYTES_MAX: usize = 1024;
@@ -94,3 +94,9 @@ pub(super) const ASSIGNED_BYTES_MAX: usize = 2 * MEMBER_BYTES_MAX;
 /// Bytes of requests that wait for their turn at the groups of one coordinator; further ones are
 /// answered COORDINATOR_NOT_AVAILABLE and come again.
 pub(super) const WAITING_BYTES_MAX: usize = 32 << 20;
+
+/// A replayed epoch above this is corrupt: reaching it would take one rebalance per second for decades.
+pub(super) const EPOCH_MAX: i32 = i32::MAX / 2;
+
+/// The memory for share state at which a coordinator stops accepting new partitions: about 400,000 idle ones.
+pub(super) const SHARE_STATE_BYTES_MAX: usize = 64 << 20;

@@ -33,7 +33,7 @@ pub(super) enum GroupUpgradeError {
 pub(super) fn upwards(group: &Group, image: &Image) -> Result<Vec<Change>, GroupUpgradeError> {
     let epoch = group.generation;
     // A hash of nothing: the first look at the topics is the one that counts.
-    let mut changes = vec![Change::ClassicGone, Change::Epoch { epoch, hash: 0 }];
+    let mut changes = vec![Change::Epoch { epoch, hash: 0 }];
     let mut holdings = Vec::new();
     let mut taken = PartitionSet::new();
     for member in group.members.values() {

@@ -26,7 +26,11 @@
 //! | `timers` | deadlines, which exclude any time that the broker was stalled |
 //! | `stored` | encodes groups and offsets as records |
 //! | `consumer` | the consumer group protocol (KIP-848) |
-//! | `steps` | runs the updates of each KIP-848 group one at a time |
+//! | `share`, `share_offsets` | share groups (KIP-932), and the requests for their stored delivery state |
+//! | `streams` | streams groups (KIP-1071) |
+//! | `reconcile` | moves a consumer or streams member towards its target assignment |
+//! | `managed`, `sessions`, `change` | what consumer, share and streams groups have in common |
+//! | `heartbeats`, `steps` | plan the updates of those groups, and run them one at a time |
 //! | `bridge`, `migrate` | classic members in KIP-848 groups, and migration between the protocols |
 //! | `deletion` | deletion and expiry of groups and offsets |
 //! | `coordinator` | request routing, replay and admin operations |
@@ -39,28 +43,37 @@
 //! - A restart loses only state that was never acknowledged.
 
 mod bridge;
+mod change;
 mod classic;
 mod consumer;
 mod context;
 mod coordinator;
 mod deletion;
+mod heartbeats;
 mod join;
 mod leave;
 mod limits;
+mod managed;
 mod member;
 mod migrate;
 mod offsets;
 mod pending_offsets;
+mod reconcile;
 mod request;
 mod response;
+mod sessions;
+mod share;
+mod share_offsets;
 mod state;
 mod steps;
 mod stored;
+mod streams;
 mod sync;
 mod timers;
 mod transactions;
 
 pub use coordinator::{Coordinator, ReplayOutcome, partition_of};
+pub(crate) use limits::GROUP_ID_BYTES_MAX;
 pub use request::{
     CommitOffset, ConsumerHeartbeatRequest, GroupRequest, JoinGroupRequest, LeavingMember, MemberRef,
     OffsetCommitRequest, Protocol, SyncGroupRequest, TransactionEnd, TxnContext,
@@ -68,8 +81,14 @@ pub use request::{
 pub use response::{
     ConsumerHeartbeatResponse, DescribedConsumer, DescribedConsumerGroup, DescribedMember, Effect,
     FetchedOffsets, GroupDescription, GroupError, GroupListing, GroupRejection, GroupResponse,
-    JoinGroupResponse, JoinedMember, LeaveResult, OffsetAndMetadata, OffsetResult, SyncGroupResponse,
+    JoinGroupResponse, JoinedMember, LeaveResult, OffsetAndMetadata, OffsetResult, ShareOffset,
+    SyncGroupResponse,
+};
+pub use share::{
+    ShareHeartbeatRequest, ShareStateError, ShareStateOperation, ShareStateRequest, ShareStateResult,
+    StoredShareState,
 };
 pub use state::State;
+pub use streams::{StreamsHeartbeatRequest, StreamsHeartbeatResponse, StreamsStatus};
 
 pub use crate::base::{AppendId, Token};

@@ -1,14 +1,15 @@
 //! Committed offsets.
 
 use super::classic::Group;
-use super::context::{AfterAppend, GroupContext, Record};
+use super::context::{AfterAppend, GroupContext};
 use super::coordinator::Coordinator;
 use super::limits::{METADATA_BYTES_MAX, OFFSETS_PER_GROUP_MAX};
+use super::managed::Record;
 use super::request::{CommitOffset, OffsetCommitRequest};
 use super::response::{Effect, GroupError, GroupResponse, OffsetAndMetadata, OffsetResult};
 use super::state::State;
 use super::{pending_offsets, stored};
-use crate::base::{Bug, PartitionKey, Token, WallMs, planted};
+use crate::base::{Bug, Token, WallMs, planted};
 
 impl Coordinator {
     /// Everything that is committed: group, topic, partition, offset.
@@ -73,6 +74,9 @@ impl Group {
         ask: &OffsetCommitRequest,
         desk: &mut GroupContext<'_>,
     ) -> Result<(), GroupError> {
+        if self.share.is_some() {
+            return Err(GroupError::GroupIdNotFound);
+        }
         if ask.who.generation < 0 && self.is_empty() {
             // From outside of the group: an assigned consumer, or an admin.
             return Ok(());
@@ -82,15 +86,8 @@ impl Group {
             // Older producers do not say for whom they commit: whoever else has the transactional id is fenced.
             return if in_transaction { Ok(()) } else { Err(GroupError::UnknownMemberId) };
         }
-        if let Some(consumer) = &self.consumer {
-            let is_new = consumer.members.get(&ask.who.member).is_some_and(|m| m.classic.is_none());
-            if is_new && !ask.knows_epochs {
-                return Err(GroupError::UnsupportedVersion);
-            }
-            let partitions = ask.offsets.iter().map(|offset| {
-                Some(PartitionKey { topic: desk.image.topic(&offset.topic)?.id, index: offset.partition })
-            });
-            return consumer.check_commit_epoch(&ask.who.member, ask.who.generation, partitions);
+        if let Some(managed) = self.managed() {
+            return managed.check_commit(ask, desk.image);
         }
         self.check(&ask.who)?;
         let session = self.members[&ask.who.member].session;
@@ -124,7 +121,7 @@ impl Group {
     pub(super) fn expired(&self, retention_ms: i64, wall: WallMs) -> Vec<(String, i32)> {
         let old = |since: i64| wall.0.saturating_sub(since) >= retention_ms;
         let (is_read_by_members, is_left) = match (&self.protocol_type, self.state) {
-            _ if self.consumer.is_some() => (true, true),
+            _ if self.managed().is_some() => (true, true),
             // Nobody was ever in it: each commit counts for itself.
             (None, State::Empty) => (false, true),
             (Some(_), State::Empty) => (false, old(self.since.0)),

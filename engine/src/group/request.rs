@@ -1,11 +1,13 @@
 //! What clients ask of a group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::base::{PartitionKey, ProducerEpoch, ProducerId, Verification};
+use super::share::{ShareHeartbeatRequest, ShareStateRequest};
+use super::streams::StreamsHeartbeatRequest;
+use crate::base::{Offset, PartitionKey, ProducerEpoch, ProducerId, TopicId, Verification};
 
 /// A request to a coordinator. Texts are owned: a request may wait longer than its frame lives.
 #[derive(Clone, Debug)]
@@ -18,6 +20,26 @@ pub enum GroupRequest {
     Heartbeat(MemberRef),
     /// A member of the new protocol: everything in one.
     ConsumerHeartbeat(ConsumerHeartbeatRequest),
+    /// ShareGroupHeartbeat.
+    ShareHeartbeat(ShareHeartbeatRequest),
+    /// StreamsGroupHeartbeat.
+    StreamsHeartbeat(Box<StreamsHeartbeatRequest>),
+    /// Claims and writes from partition leaders, for any of this coordinator's groups. They share one append.
+    ShareState(Vec<ShareStateRequest>),
+    /// AlterShareGroupOffsets.
+    AlterShareOffsets {
+        /// The group, which is created if it does not exist.
+        group: String,
+        /// The new start offsets.
+        offsets: BTreeMap<PartitionKey, Offset>,
+    },
+    /// DeleteShareGroupOffsets.
+    DeleteShareOffsets {
+        /// The group.
+        group: String,
+        /// The topics whose state is deleted.
+        topics: BTreeSet<TopicId>,
+    },
     /// Members leave.
     Leave {
         /// The group.
@@ -52,10 +74,25 @@ impl GroupRequest {
             GroupRequest::Heartbeat(who) => &who.group,
             GroupRequest::ConsumerHeartbeat(ask) => &ask.group,
             GroupRequest::Commit(ask) => &ask.who.group,
+            GroupRequest::ShareHeartbeat(request) => &request.group,
+            GroupRequest::StreamsHeartbeat(request) => &request.group,
             GroupRequest::Leave { group, .. }
+            | GroupRequest::AlterShareOffsets { group, .. }
+            | GroupRequest::DeleteShareOffsets { group, .. }
             | GroupRequest::Delete { group }
             | GroupRequest::DeleteOffsets { group, .. } => group,
-            GroupRequest::EndTransaction(_) => "",
+            GroupRequest::EndTransaction(_) | GroupRequest::ShareState(_) => "",
+        }
+    }
+
+    /// The member ID, if this is a heartbeat of a consumer, share or streams group.
+    #[must_use]
+    pub fn heartbeating_member(&self) -> Option<&str> {
+        match self {
+            GroupRequest::ConsumerHeartbeat(request) => Some(&request.member),
+            GroupRequest::ShareHeartbeat(request) => Some(&request.member),
+            GroupRequest::StreamsHeartbeat(request) => Some(&request.member),
+            _ => None,
         }
     }
 
@@ -93,7 +130,15 @@ impl GroupRequest {
                 let offset = |o: &CommitOffset| size_of::<CommitOffset>() + o.topic.len() + o.metadata.len();
                 ask.who.bytes() + ask.offsets.iter().map(offset).sum::<usize>()
             }
-            GroupRequest::EndTransaction(_) => 0,
+            GroupRequest::ShareHeartbeat(request) => request.bytes(),
+            GroupRequest::StreamsHeartbeat(request) => request.bytes(),
+            GroupRequest::AlterShareOffsets { group, offsets } => {
+                group.len() + offsets.len() * size_of::<(PartitionKey, Offset)>()
+            }
+            GroupRequest::DeleteShareOffsets { group, topics } => {
+                group.len() + topics.len() * size_of::<TopicId>()
+            }
+            GroupRequest::EndTransaction(_) | GroupRequest::ShareState(_) => 0,
             GroupRequest::Delete { group } => group.len(),
             GroupRequest::DeleteOffsets { group, partitions } => {
                 let place = |(topic, _): &(String, i32)| size_of::<(String, i32)>() + topic.len();

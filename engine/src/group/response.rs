@@ -6,8 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::request::{TransactionEnd, TxnContext};
+use super::share::{ShareStateError, ShareStateResult};
 use super::state::State;
-use crate::base::{AppendId, PartitionKey, Token};
+use super::streams::StreamsHeartbeatResponse;
+use crate::base::{AppendId, LeaderEpoch, Offset, PartitionKey, Token, TopicId};
 
 /// What must happen now.
 #[derive(Debug)]
@@ -48,6 +50,7 @@ pub enum GroupError {
     UnsupportedAssignor,
     UnsupportedVersion,
     InvalidRegularExpression,
+    StreamsInvalidTopology,
     /// The coordinator gave its groups up before it could answer.
     NotCoordinator,
     /// The record was too large for the topic.
@@ -69,6 +72,16 @@ pub enum GroupResponse {
     Heartbeat(Result<(), GroupError>),
     /// To a heartbeat of the new protocol.
     ConsumerHeartbeat(Result<ConsumerHeartbeatResponse, GroupRejection>),
+    /// To ShareGroupHeartbeat.
+    ShareHeartbeat(Result<ConsumerHeartbeatResponse, GroupRejection>),
+    /// To StreamsGroupHeartbeat.
+    StreamsHeartbeat(Result<Box<StreamsHeartbeatResponse>, GroupRejection>),
+    /// To claims and writes of share state: one result each, in request order.
+    ShareState(Vec<ShareStateResult>),
+    /// To AlterShareGroupOffsets.
+    AlterShareOffsets(Result<(), GroupRejection>),
+    /// To DeleteShareGroupOffsets: the topics that had state.
+    DeleteShareOffsets(Result<BTreeSet<TopicId>, GroupRejection>),
     /// To a leave.
     Leave(Result<Vec<LeaveResult>, GroupError>),
     /// To a commit: a result for each offset, in its order.
@@ -82,16 +95,24 @@ pub enum GroupResponse {
 }
 
 impl GroupResponse {
+    pub(super) fn share_state_unavailable(count: usize) -> GroupResponse {
+        GroupResponse::ShareState(vec![Err(ShareStateError::Unavailable); count])
+    }
+
     /// The same answer after what it rests on could not be made durable.
     pub(super) fn failed(self, error: GroupError) -> GroupResponse {
+        let rejection = GroupRejection::new(error, String::new());
         match self {
             GroupResponse::Join(Ok(joined)) => GroupResponse::Join(Err((error, joined.member))),
             GroupResponse::Join(Err((_, member))) => GroupResponse::Join(Err((error, member))),
             GroupResponse::Sync(_) => GroupResponse::Sync(Err(error)),
             GroupResponse::Heartbeat(_) => GroupResponse::Heartbeat(Err(error)),
-            GroupResponse::ConsumerHeartbeat(_) => {
-                GroupResponse::ConsumerHeartbeat(Err(GroupRejection::new(error, String::new())))
-            }
+            GroupResponse::ConsumerHeartbeat(_) => GroupResponse::ConsumerHeartbeat(Err(rejection)),
+            GroupResponse::ShareHeartbeat(_) => GroupResponse::ShareHeartbeat(Err(rejection)),
+            GroupResponse::StreamsHeartbeat(_) => GroupResponse::StreamsHeartbeat(Err(rejection)),
+            GroupResponse::ShareState(results) => GroupResponse::share_state_unavailable(results.len()),
+            GroupResponse::AlterShareOffsets(_) => GroupResponse::AlterShareOffsets(Err(rejection)),
+            GroupResponse::DeleteShareOffsets(_) => GroupResponse::DeleteShareOffsets(Err(rejection)),
             GroupResponse::Leave(_) => GroupResponse::Leave(Err(error)),
             GroupResponse::Commit(results) => GroupResponse::Commit(vec![Err(error); results.len()]),
             GroupResponse::EndTransaction(_) => GroupResponse::EndTransaction(Err(error)),
@@ -118,7 +139,7 @@ impl GroupRejection {
     }
 }
 
-/// A member of the new protocol is told where it stands.
+/// The response to a heartbeat in a consumer group or a share group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerHeartbeatResponse {
     /// Its id.
@@ -215,6 +236,19 @@ pub struct FetchedOffsets {
     pub is_unstable: bool,
 }
 
+/// A share group's progress in one partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ShareOffset {
+    /// The first unfinished offset.
+    pub start: Offset,
+    /// The offset from which no record has been delivered.
+    pub end: Offset,
+    /// The number of unfinished offsets below `end`.
+    pub unfinished: i64,
+    /// The epoch of the leader that stored the state, or `None` after an offset reset.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
 /// A group in a list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupListing {
@@ -224,11 +258,11 @@ pub struct GroupListing {
     pub protocol_type: String,
     /// Its state, in Kafka's words.
     pub state: &'static str,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub group_type: &'static str,
 }
 
-/// A group of the new protocol in full.
+/// The description of a consumer group or a share group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedConsumerGroup {
     /// Its id.
@@ -262,7 +296,7 @@ impl DescribedConsumerGroup {
     }
 }
 
-/// A member of a group of the new protocol in full.
+/// A member of a consumer group or a share group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DescribedConsumer {
     /// Its id.

@@ -8,7 +8,7 @@ use wire::DecodeError;
 use wire::stored::group::{GroupKey, GroupValue, Key, MemberValue, OffsetKey, OffsetValue};
 
 use super::classic::Group;
-use super::context::Record;
+use super::managed::Record;
 use super::member::Member;
 use super::request::{CommitOffset, Protocol};
 use super::response::OffsetAndMetadata;

@@ -14,7 +14,7 @@ use wire::stored::group::{GroupKey, Key, MemberKey, RegexKey};
 use super::member::{ClassicMemberState, CurrentAssignment, MatchedTopics, Member, PartitionSet, Phase};
 use crate::base::{PartitionKey, TopicId};
 use crate::group::Protocol;
-use crate::group::context::Record;
+use crate::group::managed::Record;
 
 /// A change of a group; `Gone` names what ends.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,35 +41,19 @@ pub(crate) enum Change {
         matched: MatchedTopics,
     },
     RegexGone(String),
-    /// The classic group of that name is none any more.
-    ClassicGone,
+    /// The assigned partitions that a member has not reported as owned yet. Not stored.
+    Unclaimed {
+        member: String,
+        parts: PartitionSet,
+    },
     /// The consumer group of that name is none any more.
     EpochGone,
     TargetEpochGone,
 }
 
 impl Change {
-    /// Whether it ends something rather than makes it.
-    pub(crate) fn is_end(&self) -> bool {
-        match self {
-            Change::MemberGone(_)
-            | Change::TargetGone(_)
-            | Change::HoldingGone(_)
-            | Change::RegexGone(_)
-            | Change::ClassicGone
-            | Change::EpochGone
-            | Change::TargetEpochGone => true,
-            Change::Epoch { .. }
-            | Change::Member(_)
-            | Change::TargetEpoch(_)
-            | Change::Target { .. }
-            | Change::Holding { .. }
-            | Change::Regex { .. } => false,
-        }
-    }
-
     /// The record that makes the change of a group.
-    pub(crate) fn to_record(&self, group: &str) -> Record {
+    pub(super) fn encode(&self, group: &str) -> Option<Record> {
         let of_member = |member| MemberKey { group, member };
         let (key, value) = match self {
             Change::Epoch { epoch, hash } => {
@@ -107,11 +91,11 @@ impl Change {
                 (Key::Regex(RegexKey { group, pattern }), Some(to_bytes(&value)))
             }
             Change::RegexGone(pattern) => (Key::Regex(RegexKey { group, pattern }), None),
-            Change::ClassicGone => (Key::Group(GroupKey { group }), None),
+            Change::Unclaimed { .. } => return None,
             Change::EpochGone => (Key::Epoch(GroupKey { group }), None),
             Change::TargetEpochGone => (Key::TargetEpoch(GroupKey { group }), None),
         };
-        (key.to_bytes(), value)
+        Some((key.to_bytes(), value))
     }
 }
 
@@ -232,7 +216,7 @@ fn phase_of(number: i8) -> Phase {
     }
 }
 
-fn by_topic(parts: &PartitionSet) -> Vec<TopicPartitions> {
+pub(crate) fn by_topic(parts: &PartitionSet) -> Vec<TopicPartitions> {
     let mut list: Vec<TopicPartitions> = Vec::new();
     for key in parts {
         match list.last_mut() {
@@ -268,7 +252,7 @@ fn assigned_earlier(value: &CurrentValue) -> BTreeMap<PartitionKey, i32> {
     epochs.filter(|(_, epoch)| (0..value.member_epoch).contains(epoch)).collect()
 }
 
-fn of_topics(list: &[TopicPartitions]) -> PartitionSet {
+pub(crate) fn of_topics(list: &[TopicPartitions]) -> PartitionSet {
     let keys = |t: &TopicPartitions| {
         let topic = TopicId(t.topic_id);
         t.partitions.iter().map(move |&index| PartitionKey { topic, index }).collect::<Vec<_>>()

@@ -9,10 +9,11 @@ use bytes::Bytes;
 use wire::stored::consumer_protocol::{Subscription, assignment_bytes};
 
 use super::change::Change;
-use super::draft::{Draft, Step, StepContext};
+use super::draft::{Draft, Step};
 use super::member::{ClassicMemberState, CurrentAssignment, Member, PartitionSet, Phase};
 use super::state::ConsumerGroup;
 use crate::base::PartitionKey;
+use crate::group::managed::StepContext;
 use crate::group::request::{JoinGroupRequest, LeavingMember, MemberRef, SyncGroupRequest};
 use crate::group::response::{GroupResponse, JoinGroupResponse, SyncGroupResponse};
 use crate::group::{GroupError, Protocol};
@@ -41,7 +42,7 @@ impl ConsumerGroup {
         };
         if id.is_empty() && ask.known_id_required && ask.who.instance.is_none() {
             let answer = GroupResponse::Join(Err((GroupError::MemberIdRequired, own_id)));
-            return Ok(Step { answer: Some(answer), ..Step::default() });
+            return Ok(Step { response: Some(answer), ..Step::default() });
         }
         let member = Member {
             id: own_id.clone(),
@@ -73,7 +74,7 @@ impl ConsumerGroup {
         };
         let draft = Draft { group: self, place, was: known, replaces, member, holding, step };
         let (mut step, holding) = draft.carry_on(Some(&owned)).map_err(|refusal| refusal.error)?;
-        step.answer = Some(GroupResponse::Join(Ok(JoinGroupResponse {
+        step.response = Some(GroupResponse::Join(Ok(JoinGroupResponse {
             generation: holding.epoch,
             protocol_type: CONSUMER.to_owned(),
             protocol: protocol.name.clone(),

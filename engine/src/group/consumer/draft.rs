@@ -7,47 +7,19 @@ use std::rc::Rc;
 use super::assign::{Subscriber, TopicPartitionCounts, assign};
 use super::change::Change;
 use super::member::{CurrentAssignment, MatchedTopics, Member, PartitionSet};
-use super::patterns::{self, Patterns, RegexLookup};
-use super::reconcile::{ReportedOwnership, Target, next};
+use super::patterns::{self, RegexLookup};
 use super::state::ConsumerGroup;
 use super::topics::{Subscriptions, acl_identity, racks_of};
-use crate::base::{Instant, PartitionKey, TopicId, WallMs};
+use crate::base::{PartitionKey, TopicId};
 use crate::config::{Assignor, GroupSettings};
 use crate::group::GroupError;
-use crate::group::classic::Group;
-use crate::group::limits::{METADATA_REFRESH, REGEXES_PER_GROUP_MAX};
-use crate::group::response::{GroupRejection, GroupResponse};
-use crate::metadata::{Image, Position};
-use crate::security::Authorizer;
+use crate::group::limits::REGEXES_PER_GROUP_MAX;
+use crate::group::managed::{self, MetadataCheck, StepContext};
+use crate::group::reconcile::{ReportedOwnership, Target, next};
+use crate::group::response::GroupRejection;
+use crate::metadata::Image;
 
-/// What a group works with beside itself.
-pub(crate) struct StepContext<'a> {
-    pub(crate) image: &'a Image,
-    pub(crate) authorizer: Option<&'a Authorizer>,
-    pub(crate) patterns: &'a Patterns,
-    pub(crate) settings: &'a GroupSettings,
-    pub(crate) now: Instant,
-    pub(crate) wall: WallMs,
-    /// Members keep so much already that none may bring more.
-    pub(crate) is_full: bool,
-}
-
-/// What a request comes to.
-#[derive(Debug, Default)]
-pub(crate) struct Step {
-    /// To be made when durable, in this order.
-    pub(crate) changes: Vec<Change>,
-    /// The metadata that was looked at.
-    pub(crate) seen: Option<(Position, Instant)>,
-    /// Who gave a sign of life.
-    pub(crate) alive: Option<String>,
-    /// What that member was told to have and never said that it owns.
-    pub(crate) unclaimed: PartitionSet,
-    /// The answer, if somebody asked.
-    pub(crate) answer: Option<GroupResponse>,
-    /// The classic group that it is afterwards; its record comes behind those of the changes.
-    pub(crate) becomes: Option<Box<Group>>,
-}
+pub(super) type Step = managed::Step<Change>;
 
 /// What a look at the patterns came to.
 #[derive(Default)]
@@ -81,10 +53,7 @@ impl Draft<'_> {
     ) -> Result<(Step, CurrentAssignment), GroupRejection> {
         let (group, place) = (self.group, self.place);
         if self.was != Some(&self.member) {
-            if place.is_full {
-                let text = "The coordinator has reached its memory limit for group members.".to_owned();
-                return Err(GroupRejection::new(GroupError::GroupMaxSizeReached, text));
-            }
+            place.check_capacity()?;
             self.step.changes.push(Change::Member(Box::new(self.member.clone())));
         }
         let before = self.was.or(self.replaces);
@@ -92,7 +61,7 @@ impl Draft<'_> {
             (&b.names, &b.regex, &b.rack) != (&self.member.names, &self.member.regex, &self.member.rack)
                 || acl_identity(b, place.authorizer) != acl_identity(&self.member, place.authorizer)
         });
-        let stale = group.looks_again(place);
+        let stale = group.metadata_check.is_due(place.image, place.now);
         let mut regexes = Cow::Borrowed(&group.regexes);
         let looked = self.look_at_patterns(stale, &mut regexes)?;
 
@@ -105,8 +74,9 @@ impl Draft<'_> {
                 epoch = epoch.saturating_add(1);
                 self.step.changes.push(Change::Epoch { epoch, hash });
             }
-            let position = if looked.is_partial { group.seen.0 } else { place.image.position() };
-            self.step.seen = Some((position, place.now));
+            let position =
+                if looked.is_partial { group.metadata_check.position } else { place.image.position() };
+            self.step.metadata_check = Some(MetadataCheck { position, at: place.now });
         }
 
         let mut target = group.targets.get(&self.member.id).cloned().unwrap_or_default();
@@ -136,7 +106,10 @@ impl Draft<'_> {
             let (member, holding) = (self.member.id.clone(), holding.clone());
             self.step.changes.push(Change::Holding { member, holding });
         }
-        self.step.unclaimed = if self.member.classic.is_some() { nothing } else { unclaimed };
+        let parts = if self.member.classic.is_some() { PartitionSet::new() } else { unclaimed };
+        if parts != *said.unclaimed {
+            self.step.changes.push(Change::Unclaimed { member: self.member.id, parts });
+        }
         Ok((self.step, holding))
     }
 
@@ -251,17 +224,6 @@ impl Draft<'_> {
 }
 
 impl ConsumerGroup {
-    /// Whether the topics may be others than when the group last looked.
-    pub(super) fn looks_again(&self, place: &StepContext<'_>) -> bool {
-        self.looks_again_at(place.image, place.now)
-    }
-
-    /// The same, of these topics at this time.
-    pub(crate) fn looks_again_at(&self, image: &Image, now: Instant) -> bool {
-        let (position, at) = self.seen;
-        image.position() != position && (at == Instant(0) || now.since(at) >= METADATA_REFRESH)
-    }
-
     /// Takes members out for good. The target is worked out when the next one calls.
     pub(crate) fn without(&self, gone: &[String], place: &StepContext<'_>) -> Step {
         let mut step = Step::default();

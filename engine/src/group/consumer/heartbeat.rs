@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::change::Change;
-use super::draft::{Draft, Step, StepContext};
+use super::draft::{Draft, Step};
 use super::member::{CurrentAssignment, Member, PartitionSet, Phase};
 use super::state::ConsumerGroup;
-use crate::base::PartitionKey;
 use crate::config::GroupSettings;
 use crate::group::GroupError;
-use crate::group::limits::{GROUP_ID_BYTES_MAX, MEMBER_ID_BYTES_MAX};
+use crate::group::managed::{StepContext, check_ids};
 use crate::group::request::ConsumerHeartbeatRequest;
 use crate::group::response::{ConsumerHeartbeatResponse, GroupRejection, GroupResponse};
 
@@ -28,18 +27,7 @@ fn refuse<T>(error: GroupError, text: impl Into<String>) -> Result<T, GroupRejec
 pub(crate) fn check(ask: &ConsumerHeartbeatRequest, settings: &GroupSettings) -> Result<(), GroupRejection> {
     let invalid = |text: &str| refuse(GroupError::InvalidRequest, text);
     let is_blank = |text: &Option<String>| text.as_ref().is_some_and(|t| t.trim().is_empty());
-    if ask.group.trim().is_empty() {
-        return invalid("GroupId can't be empty.");
-    }
-    if ask.group.len() > GROUP_ID_BYTES_MAX {
-        return refuse(GroupError::InvalidGroupId, "GroupId is too long.");
-    }
-    if ask.member.trim().is_empty() {
-        return invalid("MemberId can't be empty.");
-    }
-    if ask.member.len() > MEMBER_ID_BYTES_MAX {
-        return invalid("MemberId is too long.");
-    }
+    check_ids(&ask.group, &ask.member)?;
     if is_blank(&ask.instance) {
         return invalid("InstanceId can't be empty.");
     }
@@ -124,7 +112,7 @@ impl ConsumerGroup {
         let is_full =
             ask.rebalance.is_some() && (ask.names.is_some() || ask.regex.is_some()) && ask.owned.is_some();
         let tells = ask.epoch == JOINS || is_full || is_late || before != holding.assigned;
-        step.answer = Some(GroupResponse::ConsumerHeartbeat(Ok(ConsumerHeartbeatResponse {
+        step.response = Some(GroupResponse::ConsumerHeartbeat(Ok(ConsumerHeartbeatResponse {
             member: ask.member.clone(),
             epoch: holding.epoch,
             interval: place.settings.consumer.heartbeat_of(&ask.group),
@@ -221,44 +209,13 @@ impl ConsumerGroup {
             let change = Change::Holding { member: ask.member.clone(), holding };
             Step { changes: vec![change], ..Step::default() }
         };
-        step.answer = Some(GroupResponse::ConsumerHeartbeat(Ok(ConsumerHeartbeatResponse {
+        step.response = Some(GroupResponse::ConsumerHeartbeat(Ok(ConsumerHeartbeatResponse {
             member: ask.member.clone(),
             epoch: ask.epoch,
             interval: place.settings.consumer.heartbeat_of(&ask.group),
             assignment: None,
         })));
         Ok(step)
-    }
-
-    /// Whether a member may commit offsets for these partitions; `None` stands for an unknown topic. An older epoch is accepted if
-    /// the member has owned all of them since that epoch (KIP-1251).
-    pub(crate) fn check_commit_epoch(
-        &self,
-        member: &str,
-        epoch: i32,
-        mut partitions: impl Iterator<Item = Option<PartitionKey>>,
-    ) -> Result<(), GroupError> {
-        let checked = self.check_member_epoch(member, epoch);
-        if checked == Err(GroupError::StaleMemberEpoch)
-            && let Some(holding) = self.holdings.get(member).filter(|holding| epoch < holding.epoch)
-            && partitions.all(|key| {
-                key.and_then(|key| holding.assignment_epoch(&key)).is_some_and(|since| since <= epoch)
-            })
-        {
-            return Ok(());
-        }
-        checked
-    }
-
-    /// Whether `epoch` is a member's current epoch.
-    pub(crate) fn check_member_epoch(&self, member: &str, epoch: i32) -> Result<(), GroupError> {
-        let Some(known) = self.members.get(member) else { return Err(GroupError::UnknownMemberId) };
-        let current = self.holdings.get(member).map_or(JOINS, |h| h.epoch);
-        match (epoch == current, &known.classic) {
-            (true, _) => Ok(()),
-            (false, Some(_)) => Err(GroupError::IllegalGeneration),
-            (false, None) => Err(GroupError::StaleMemberEpoch),
-        }
     }
 }
 

@@ -1,10 +1,12 @@
 //! A member of a group of the new protocol, and what it has.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::base::PartitionKey;
 use crate::group::Protocol;
+use crate::group::reconcile::Assignment;
+pub(crate) use crate::group::reconcile::Phase;
 
 /// Partitions of any topics.
 pub(crate) type PartitionSet = BTreeSet<PartitionKey>;
@@ -36,45 +38,8 @@ pub(crate) struct ClassicMemberState {
     pub(crate) protocols: Vec<Protocol>,
 }
 
-/// Where a member stands on its way to its target.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Phase {
-    /// It has what it shall have.
-    #[default]
-    Stable,
-    /// It has to give partitions up.
-    Revoking,
-    /// It waits for partitions that others have to give up.
-    Waiting,
-}
-
-/// What a member has.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct CurrentAssignment {
-    /// The epoch that it is in.
-    pub(crate) epoch: i32,
-    /// The epoch before, which it may still name if an answer was lost.
-    pub(crate) previous: i32,
-    pub(crate) phase: Phase,
-    pub(crate) assigned: PartitionSet,
-    /// What it has to give up.
-    pub(crate) revoking: PartitionSet,
-    /// The assignment epochs of the partitions that it has owned since before `epoch`.
-    pub(crate) assigned_earlier: BTreeMap<PartitionKey, i32>,
-}
-
-impl CurrentAssignment {
-    /// The member epoch since which it has owned a partition without interruption (KIP-1251); `None` if it does not own it.
-    pub(super) fn assignment_epoch(&self, key: &PartitionKey) -> Option<i32> {
-        let is_owned = self.assigned.contains(key) || self.revoking.contains(key);
-        is_owned.then(|| self.assigned_earlier.get(key).copied().unwrap_or(self.epoch.max(0)))
-    }
-
-    /// Everything that nobody else may have.
-    pub(super) fn held(&self) -> impl Iterator<Item = &PartitionKey> + Clone {
-        self.assigned.iter().chain(&self.revoking)
-    }
-}
+/// A member's current partitions.
+pub(crate) type CurrentAssignment = Assignment<PartitionKey>;
 
 /// The topics of a pattern.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -17,13 +17,12 @@
 //! | `change` | state changes and their records |
 //! | `heartbeat` | validates and handles ConsumerGroupHeartbeat |
 //! | `draft` | computes a step: epoch, target assignment and reconciliation |
-//! | `reconcile` | moves one member towards its target assignment |
 //! | `classic` | classic protocol members during a migration |
 //! | `topics` | resolves subscriptions to topics and hashes them |
 //! | `patterns` | matches regular expression subscriptions |
 //! | `repair` | repairs a group whose replayed records are inconsistent |
 //! | `assign` | the `uniform` and `range` assignors |
-//! | `session`, `sessions` | session and revocation timeouts |
+//! | `managed` | the coordinator's interface: timeouts and the validation of offset commits |
 //!
 //! Invariants:
 //! - A partition has at most one owner, including while it is being revoked.
@@ -35,19 +34,17 @@ mod change;
 mod classic;
 mod draft;
 mod heartbeat;
+mod managed;
 mod member;
 mod patterns;
-mod reconcile;
 mod repair;
-mod session;
-mod sessions;
 mod state;
 mod topics;
 
-pub(super) use change::{Change, read};
+pub(super) use change::{Change, by_topic, of_topics, read};
 pub(super) use classic::{CONSUMER, assignment_of, parts_of};
-pub(super) use draft::{Step, StepContext};
 pub(super) use heartbeat::check;
 pub(super) use member::{ClassicMemberState, CurrentAssignment, Member, PartitionSet};
 pub(super) use patterns::Patterns;
 pub(super) use state::ConsumerGroup;
+pub(super) use topics::hash_topics;

@@ -6,9 +6,7 @@ use rustc_hash::FxHashSet;
 use super::member::{CurrentAssignment, Phase};
 use super::state::{ConsumerGroup, bytes_of_matched, bytes_of_member, bytes_of_parts};
 use crate::base::PartitionKey;
-
-/// Epochs above this are damage: no group makes one change a second for that many years.
-const EPOCH_MAX: i32 = i32::MAX / 2;
+use crate::group::limits::EPOCH_MAX;
 
 impl ConsumerGroup {
     /// Makes what was replayed consistent, if it is not. Says whether it had to.

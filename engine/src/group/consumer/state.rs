@@ -1,17 +1,17 @@
 //! A consumer group, its members, and what each has.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
 use super::change::Change;
-use super::member::{CurrentAssignment, MatchedTopics, Member, PartitionSet, Phase};
+use super::member::{CurrentAssignment, MatchedTopics, Member, PartitionSet};
 use super::patterns::bytes_of_name;
-use super::session::Session;
-use crate::base::{Instant, PartitionKey};
+use crate::base::PartitionKey;
 use crate::config::GroupSettings;
+use crate::group::managed::{ManagedGroup, MetadataCheck};
+use crate::group::sessions::Sessions;
 use crate::group::{DescribedConsumer, DescribedConsumerGroup};
-use crate::metadata::Position;
 
 /// A group of the new protocol.
 #[derive(Clone, Debug, Default)]
@@ -31,31 +31,16 @@ pub(crate) struct ConsumerGroup {
     /// What any member has or has still to give up, by how many: one, but while damaged records are
     /// replayed.
     pub(crate) held: FxHashMap<PartitionKey, u32>,
-    pub(super) sessions: BTreeMap<String, Session>,
+    pub(super) sessions: Sessions,
     /// What members were told to have and never said that they own. Not stored: after an error, and so after a
     /// restart, clients say anew what they own.
     pub(super) unclaimed: BTreeMap<String, PartitionSet>,
-    /// The metadata that the group has looked at, and when.
-    pub(crate) seen: (Position, Instant),
-    /// Bytes of its members, see [`ConsumerGroup::member_bytes`].
+    pub(crate) metadata_check: MetadataCheck,
+    /// The memory used by members, assignments and matched topics.
     pub(super) bytes: usize,
 }
 
 impl ConsumerGroup {
-    /// Where the group stands, in Kafka's words.
-    pub(crate) fn state(&self) -> &'static str {
-        let settled = |h: &CurrentAssignment| h.phase == Phase::Stable && h.epoch == self.target_epoch;
-        if self.members.is_empty() {
-            "Empty"
-        } else if self.epoch > self.target_epoch {
-            "Assigning"
-        } else if self.members.keys().all(|id| self.holdings.get(id).is_some_and(settled)) {
-            "Stable"
-        } else {
-            "Reconciling"
-        }
-    }
-
     /// The group in full.
     pub(crate) fn describe(&self, group: &str, settings: &GroupSettings) -> DescribedConsumerGroup {
         let nothing = CurrentAssignment::default();
@@ -98,20 +83,6 @@ impl ConsumerGroup {
         changes
     }
 
-    /// The topics that members want, by name or by pattern.
-    pub(crate) fn subscribed(&self) -> BTreeSet<String> {
-        let names = self.members.values().flat_map(|m| &m.names);
-        let patterns: BTreeSet<&String> = self.members.values().filter_map(|m| m.regex.as_ref()).collect();
-        let matched = patterns.into_iter().filter_map(|r| self.regexes.get(r)).flat_map(|m| &m.topics);
-        let all: BTreeSet<&String> = names.chain(matched).collect();
-        all.into_iter().cloned().collect()
-    }
-
-    /// Bytes that members make us keep: what they say, what they have, and what their patterns match.
-    pub(crate) fn member_bytes(&self) -> usize {
-        self.bytes
-    }
-
     /// Makes a change: its record is durable, or is replayed.
     pub(crate) fn apply(&mut self, change: Change) {
         match change {
@@ -126,7 +97,6 @@ impl ConsumerGroup {
             }
             Change::MemberGone(id) => {
                 self.forget_member(&id);
-                self.sessions.remove(&id);
                 self.unclaimed.remove(&id);
             }
             Change::TargetEpoch(epoch) => self.target_epoch = epoch,
@@ -142,7 +112,9 @@ impl ConsumerGroup {
                 }
             }
             Change::Holding { member, holding } => {
-                self.time_anew(&member, &holding);
+                if self.holdings.get(&member).is_none_or(|old| old.revoking != holding.revoking) {
+                    self.sessions.restart_revocation(&member);
+                }
                 self.forget_holding(&member);
                 self.bytes += bytes_of_parts(holding.held().count());
                 holding.held().for_each(|key| *self.held.entry(*key).or_default() += 1);
@@ -155,12 +127,12 @@ impl ConsumerGroup {
                 self.regexes.insert(pattern, matched);
             }
             Change::RegexGone(pattern) => self.forget_regex(&pattern),
-            Change::ClassicGone | Change::EpochGone | Change::TargetEpochGone => {}
+            Change::Unclaimed { member, parts } => self.note_unclaimed(&member, parts),
+            Change::EpochGone | Change::TargetEpochGone => {}
         }
     }
 
-    /// A member was told what it has, of which it has never claimed this.
-    pub(crate) fn note_unclaimed(&mut self, id: &str, parts: PartitionSet) {
+    fn note_unclaimed(&mut self, id: &str, parts: PartitionSet) {
         if parts.is_empty() {
             self.unclaimed.remove(id);
         } else if self.members.contains_key(id) {
@@ -195,22 +167,6 @@ impl ConsumerGroup {
         if let Some(old) = self.regexes.remove(pattern) {
             self.bytes -= bytes_of_matched(pattern, &old);
         }
-    }
-
-    /// Asserts what must hold between any two events.
-    pub(crate) fn assert_consistent(&self) {
-        let held: usize = self.holdings.values().map(|h| h.held().count()).sum();
-        assert_eq!(held, self.held.len(), "a partition has two owners");
-        assert!(self.target_epoch <= self.epoch, "the target assignment epoch exceeds the group epoch");
-        for (id, holding) in &self.holdings {
-            assert!(self.members.contains_key(id), "{id} owns partitions but is not a member");
-            assert!(holding.epoch <= self.target_epoch, "the epoch of member {id} exceeds the target epoch");
-            assert!(holding.phase == Phase::Revoking || holding.revoking.is_empty());
-        }
-        assert!(
-            self.statics.values().all(|id| self.members.contains_key(id)),
-            "a static instance ID maps to an unknown member"
-        );
     }
 }
 

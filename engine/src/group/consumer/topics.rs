@@ -73,18 +73,7 @@ impl<'a> Subscriptions<'a> {
     /// (KIP-1101): the group is to be assigned anew when it changes. Zero if there are none.
     pub(super) fn hash(&self) -> i64 {
         let all: BTreeSet<TopicId> = self.known.values().flat_map(|ids| ids.iter().copied()).collect();
-        let mut hash = FNV_OFFSET;
-        for topic in all.iter().filter_map(|id| self.image.topic_by_id(*id)) {
-            for byte in topic.id.0.as_bytes().iter().copied().chain(topic.partitions.len().to_le_bytes()) {
-                hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
-            }
-            for state in topic.partitions.iter().filter(|_| self.has_racks) {
-                let racks: BTreeSet<&str> = racks_of(self.image, state).collect();
-                for byte in racks.into_iter().flat_map(str::bytes).chain([0]) {
-                    hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
-                }
-            }
-        }
+        let mut hash = hash_topics(self.image, &all, self.has_racks);
         // An ACL change can alter one member's topics while the group's topics stay the same.
         for (_, ids) in self.known.iter().filter(|((_, _, identity), _)| identity.is_some()) {
             for byte in ids.iter().flat_map(|id| *id.0.as_bytes()).chain([0]) {
@@ -93,6 +82,23 @@ impl<'a> Subscriptions<'a> {
         }
         if all.is_empty() { 0 } else { hash as i64 }
     }
+}
+
+/// Hashes the IDs and partition counts of topics, and optionally the racks of their replicas.
+pub(crate) fn hash_topics(image: &Image, topics: &BTreeSet<TopicId>, with_racks: bool) -> u64 {
+    let mut hash = FNV_OFFSET;
+    for topic in topics.iter().filter_map(|id| image.topic_by_id(*id)) {
+        for byte in topic.id.0.as_bytes().iter().copied().chain(topic.partitions.len().to_le_bytes()) {
+            hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
+        }
+        for state in topic.partitions.iter().filter(|_| with_racks) {
+            let racks: BTreeSet<&str> = racks_of(image, state).collect();
+            for byte in racks.into_iter().flat_map(str::bytes).chain([0]) {
+                hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
+            }
+        }
+    }
+    hash
 }
 
 /// The racks that have a replica of a partition.

@@ -52,7 +52,7 @@ impl CoordinatorMachine for Coordinator {
         if !inconsistent.is_empty() {
             let (count, first) =
                 (inconsistent.len(), &inconsistent[..inconsistent.len().min(LOGGED_GROUPS_MAX)]);
-            tracing::error!(topic = OFFSETS_TOPIC, %partition, count, ?first, "loaded consumer groups with inconsistent records; \
+            tracing::error!(topic = OFFSETS_TOPIC, %partition, count, ?first, "loaded groups with inconsistent records; \
                 their members must rejoin");
         }
     }
@@ -68,7 +68,7 @@ impl CoordinatorMachine for Coordinator {
 
     /// Heartbeats are accepted while the partition is not writable, so that members stay in their groups.
     fn may_write(request: &GroupRequest) -> bool {
-        !matches!(request, GroupRequest::Heartbeat(_) | GroupRequest::ConsumerHeartbeat(_))
+        !matches!(request, GroupRequest::Heartbeat(_)) && request.heartbeating_member().is_none()
     }
 
     fn appended(

@@ -2,23 +2,19 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use wire::ErrorCode;
 use wire::consumer_group_describe::{Assignment, DescribedGroup, Member, Request, Response, TopicPartitions};
 
 use super::call::{ApiCall, RequestError};
 use super::consumer_group_heartbeat::by_topic;
-use super::group::{CoordinatorLocation, GroupResponseBudget};
+use super::group::GroupResponseBudget;
 use super::{group, operations};
 use crate::base::PartitionKey;
-use crate::group::{DescribedConsumer, DescribedConsumerGroup};
+use crate::group::{Coordinator, DescribedConsumer, DescribedConsumerGroup};
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
 use crate::node::catalog::Catalog;
-use crate::node::coordinators::host::CoordinatorNotReady;
-use crate::node::core::Core;
-use crate::node::errors;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 /// The member type code for the classic protocol.
@@ -51,7 +47,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             groups.push(failed(ErrorCode::CoordinatorNotAvailable, None));
             continue;
         }
-        let mut group = match describe(call.core, name).await {
+        let mut group = match group::inspect_coordinator(call.core, name, Coordinator::describe_consumer)
+            .await
+        {
             Ok(Some(described)) => {
                 budget.bytes += described.bytes();
                 let group = to_wire(described, &call.core.catalog());
@@ -73,7 +71,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
                 let text = format!("Group {name} is not a consumer group.");
                 failed(ErrorCode::GroupIdNotFound, Some(Cow::Owned(text)))
             }
-            Err(unready) => failed(errors::from_unavailable(unready), None),
+            Err(code) => failed(code, None),
         };
         if !group.error_code.is_err() {
             let authorized = permit.operations(operations::GROUP, ResourceType::Group, name);
@@ -91,16 +89,6 @@ fn topic_names<'a>(member: &'a Member<'static>) -> impl Iterator<Item = &'a str>
     let assigned =
         member.assignment.topic_partitions.iter().chain(&member.target_assignment.topic_partitions);
     member.subscribed_topic_names.iter().chain(assigned.map(|topic| &topic.topic_name)).map(|name| &**name)
-}
-
-async fn describe<R: Runtime>(
-    core: &Rc<Core<R>>,
-    name: &str,
-) -> Result<Option<DescribedConsumerGroup>, CoordinatorNotReady> {
-    let CoordinatorLocation { partition, core: owner } = group::coordinator_of(core, name)?;
-    let name = name.to_owned();
-    core.call(owner, move |core| async move { core.groups.describe_local_consumer_group(partition, &name) })
-        .await
 }
 
 fn to_wire(described: DescribedConsumerGroup, catalog: &Catalog) -> DescribedGroup<'static> {

@@ -92,7 +92,7 @@ fn partitions(topics: &[TopicPartitions]) -> BTreeSet<PartitionKey> {
     topics.iter().flat_map(keys).collect()
 }
 
-fn topic_partitions(topic: TopicId, partitions: Vec<i32>) -> TopicPartitions {
+pub(crate) fn topic_partitions(topic: TopicId, partitions: Vec<i32>) -> TopicPartitions {
     TopicPartitions { topic_id: topic.0, partitions }
 }
 

@@ -1,20 +1,16 @@
 //! DescribeGroups (15).
 
 use std::borrow::Cow;
-use std::rc::Rc;
 
 use wire::ErrorCode;
 use wire::describe_groups::{DescribedGroup, DescribedMember, Request, Response};
 
 use super::call::{ApiCall, RequestError};
-use super::group::{CoordinatorLocation, GroupResponseBudget};
+use super::group::GroupResponseBudget;
 use super::{group, operations};
-use crate::group::GroupDescription;
+use crate::group::{Coordinator, GroupDescription};
 use crate::io::Runtime;
 use crate::metadata::{Operation, ResourceType};
-use crate::node::coordinators::host::CoordinatorNotReady;
-use crate::node::core::Core;
-use crate::node::errors;
 use crate::node::limits::ITEMS_PER_REQUEST_MAX;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
@@ -41,13 +37,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             groups.push(failed(ErrorCode::CoordinatorNotAvailable));
             continue;
         }
-        let mut group = match describe(call.core, name).await {
+        let mut group = match group::inspect_coordinator(call.core, name, Coordinator::describe).await {
             Ok(Some(described)) => {
                 budget.bytes += described.bytes();
                 to_wire(described)
             }
             Ok(None) => missing(name, version),
-            Err(unready) => failed(errors::from_unavailable(unready)),
+            Err(code) => failed(code),
         };
         if !group.error_code.is_err() {
             let authorized = permit.operations(operations::GROUP, ResourceType::Group, name);
@@ -58,15 +54,6 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     }
     call.respond(&Response { groups, ..Response::default() });
     Ok(())
-}
-
-async fn describe<R: Runtime>(
-    core: &Rc<Core<R>>,
-    name: &str,
-) -> Result<Option<GroupDescription>, CoordinatorNotReady> {
-    let CoordinatorLocation { partition, core: owner } = group::coordinator_of(core, name)?;
-    let name = name.to_owned();
-    core.call(owner, move |core| async move { core.groups.describe_local_group(partition, &name) }).await
 }
 
 /// Describes an unknown group as `Dead`. From version 6 it also gets GROUP_ID_NOT_FOUND (KIP-1043).

@@ -1,14 +1,16 @@
 //! Shared by the group APIs: routing to the group coordinator, and mapping its errors to Kafka error codes.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use wire::ErrorCode;
 
-use crate::base::CoreId;
-use crate::group::{GroupRequest, GroupResponse};
+use super::permit::Permit;
+use crate::base::{CoreId, TopicId};
+use crate::group::{Coordinator, GroupRejection, GroupRequest, GroupResponse};
 use crate::io::Runtime;
-use crate::metadata::Partition;
+use crate::metadata::{Image, Operation, Partition};
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
 use crate::node::coordinators::host::CoordinatorNotReady;
 use crate::node::core::Core;
@@ -88,6 +90,53 @@ pub(crate) async fn call_coordinator<R: Runtime>(
         .call(owner, move |core| async move { core.group_coordinators.submit(partition, command).await })
         .await;
     result.map_err(errors::from_unavailable)
+}
+
+/// Calls `inspect` with the group's coordinator and the group ID, on the coordinator's core.
+pub(crate) async fn inspect_coordinator<R: Runtime, T: Send + 'static>(
+    core: &Rc<Core<R>>,
+    group: &str,
+    inspect: impl FnOnce(&Coordinator, &str) -> T + Send + 'static,
+) -> Result<T, ErrorCode> {
+    let CoordinatorLocation { partition, core: owner } =
+        coordinator_of(core, group).map_err(errors::from_unavailable)?;
+    let group = group.to_owned();
+    let work = move |core: Rc<Core<R>>| async move {
+        core.group_coordinators.inspect(partition, |coordinator| inspect(coordinator, &group))
+    };
+    core.call(owner, work).await.map_err(errors::from_unavailable)
+}
+
+/// Returns the ID of a topic that the client may read. Authorization comes first, to hide which topics exist.
+pub(crate) fn readable_topic(name: &str, permit: &Permit, image: &Image) -> Result<TopicId, ErrorCode> {
+    permit.topic(Operation::Read, name)?;
+    image.topic(name).map(|topic| topic.id).ok_or(ErrorCode::UnknownTopicOrPartition)
+}
+
+/// The error fields of a response. The default means no error.
+#[derive(Debug, Default)]
+pub(crate) struct GroupFailure {
+    pub(crate) error_code: ErrorCode,
+    pub(crate) error_message: Option<Cow<'static, str>>,
+}
+
+impl GroupFailure {
+    pub(crate) fn new(error_code: ErrorCode, message: &'static str) -> GroupFailure {
+        GroupFailure { error_code, error_message: Some(message.into()) }
+    }
+}
+
+impl From<ErrorCode> for GroupFailure {
+    fn from(error_code: ErrorCode) -> GroupFailure {
+        GroupFailure { error_code, error_message: None }
+    }
+}
+
+impl From<GroupRejection> for GroupFailure {
+    fn from(rejection: GroupRejection) -> GroupFailure {
+        let error_message = Some(rejection.text).filter(|text| !text.is_empty()).map(Cow::Owned);
+        GroupFailure { error_code: errors::from_group_error(rejection.error), error_message }
+    }
 }
 
 /// Returns a function that yields the error code of each offset in a commit, in request order: its entry in

@@ -13,6 +13,8 @@ mod own_settings;
 mod past;
 mod racks;
 mod regex_acls;
+mod share;
+mod streams;
 mod timed;
 mod transactions;
 mod world;

@@ -253,7 +253,14 @@ fn compacted(log: &[Record], closed: usize, tombstones: bool) -> Vec<Record> {
 fn told(coordinator: &Coordinator) -> Vec<String> {
     let of = |group: &str| {
         let consumer = coordinator.describe_consumer(group);
-        format!("{group} {:?} {consumer:?} {:?}", coordinator.describe(group), coordinator.fetch(group, None))
+        let streams = coordinator.describe_streams(group);
+        let first_job = engine::base::PartitionKey { topic: super::crew::topic_id("jobs"), index: 0 };
+        let share = (coordinator.describe_share(group), coordinator.share_offset(group, first_job));
+        format!(
+            "{group} {:?} {consumer:?} {streams:?} {share:?} {:?}",
+            coordinator.describe(group),
+            coordinator.fetch(group, None)
+        )
     };
     let mut all: Vec<String> = coordinator.list().map(|listed| of(&listed.group)).collect();
     all.sort();

@@ -61,6 +61,9 @@ pub enum DecodeError {
         /// The version.
         version: i16,
     },
+    /// A share group's stored delivery state is malformed.
+    #[error("stored share state has an invalid snapshot")]
+    ShareSnapshot,
     /// A varint that does not end within five bytes or exceeds 32 bits.
     #[error("varint at byte {at} exceeds 32 bits")]
     Varint {

@@ -4,4 +4,6 @@
 pub mod consumer_group;
 pub mod consumer_protocol;
 pub mod group;
+pub mod share_group;
+pub mod streams_group;
 pub mod transaction;
