@@ -193,8 +193,7 @@ impl Groups {
             GroupRequest::Leave { group, members } => self.leave(group, members).await,
             GroupRequest::Commit(ask) => self.commit_offsets(ask).await,
             GroupRequest::DeleteOffsets { group, partitions } => self.delete_offsets(group, partitions).await,
-            GroupRequest::Delete { .. } => unreachable!("no member deletes a group"),
-            GroupRequest::EndTransaction(_) => unreachable!("no member ends a transaction"),
+            other => unreachable!("consumers do not send {other:?}"),
         }
     }
 
@@ -427,5 +426,6 @@ fn sent_away(ask: &GroupRequest) -> GroupResponse {
         GroupRequest::Delete { .. } => GroupResponse::Delete(Err(AWAY)),
         GroupRequest::DeleteOffsets { .. } => GroupResponse::DeleteOffsets(Err(AWAY)),
         GroupRequest::EndTransaction(_) => GroupResponse::EndTransaction(Err(AWAY)),
+        other => unreachable!("consumers do not send {other:?}"),
     }
 }
