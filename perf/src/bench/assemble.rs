@@ -51,6 +51,7 @@ pub(super) fn description(
         failover: None,
         transactions: None,
         consumer_groups: None,
+        share_groups: None,
         generator: Default::default(),
         remote: None,
         floors: None,

@@ -46,6 +46,8 @@ const FILES: &[(&str, &str)] = files! {
     "workloads/omb-simple.toml"
     "workloads/producers-100.toml"
     "workloads/producers-50.toml"
+    "workloads/queue-backlog.toml"
+    "workloads/queue.toml"
     "workloads/relaxed-16p.toml"
     "workloads/retention.toml"
     "workloads/small-records.toml"

@@ -58,6 +58,10 @@ fn generator_label(plan: &Plan) -> String {
 }
 
 fn consumers_label(plan: &Plan) -> String {
+    if plan.queue.is_some() {
+        let groups = report::units::counted(plan.groups as u64, "share group");
+        return format!("{} consumers in {groups}", plan.consumers * plan.groups);
+    }
     let Some(membership) = plan.membership else { return format!("{} consumers", plan.consumers) };
     let groups = report::units::counted(plan.groups as u64, "group");
     let scope = if membership.per_topic { " per topic" } else { "" };

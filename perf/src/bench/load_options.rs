@@ -101,7 +101,7 @@ pub struct LoadOptions {
     /// Number of consumer groups; each group reads every record [default: 1]
     #[arg(long, value_name = "N")]
     pub groups: Option<usize>,
-    /// Make consumers join their groups with this protocol and commit offsets [default: none]
+    /// Make consumers join their groups with this protocol, and commit offsets or acknowledge records [default: none]
     #[arg(long, value_enum, ignore_case = true, value_name = "PROTOCOL")]
     pub group_protocol: Option<GroupProtocolArg>,
     /// Time between offset commits with --group-protocol; 0s commits after every fetch [default: 5s]
@@ -110,6 +110,16 @@ pub struct LoadOptions {
     /// With --group-protocol: give each topic its own groups and divide --consumers among the topics
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub group_per_topic: Option<bool>,
+    /// With --group-protocol share: simulated time that a consumer spends on each record [default: 0s]
+    #[arg(long, value_name = "TIME")]
+    pub processing_time: Option<DurationArg>,
+    /// With --group-protocol share: records per fetch, like max.poll.records [default: 500]
+    #[arg(long, value_name = "N")]
+    pub max_poll_records: Option<usize>,
+    /// With --group-protocol share: release this fraction of first deliveries, such as 1%, so that they are redelivered
+    /// [default: 0%]
+    #[arg(long, value_name = "FRACTION")]
+    pub release_fraction: Option<Fraction>,
     /// Where consumers start when --preload is used [default: end]
     #[arg(long, value_enum)]
     pub start_at: Option<StartAt>,
@@ -224,12 +234,14 @@ pub enum GroupProtocolArg {
     Classic,
     /// The KIP-848 protocol, with broker-side assignment.
     Consumer,
+    /// A share group (KIP-932), whose members acknowledge individual records.
+    Share,
 }
 
 impl GroupProtocolArg {
     pub(super) fn protocol(self) -> Option<GroupProtocol> {
         match self {
-            GroupProtocolArg::None => None,
+            GroupProtocolArg::None | GroupProtocolArg::Share => None,
             GroupProtocolArg::Classic => Some(GroupProtocol::Classic),
             GroupProtocolArg::Consumer => Some(GroupProtocol::Consumer),
         }
@@ -240,6 +252,7 @@ impl fmt::Display for GroupProtocolArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.protocol() {
             Some(protocol) => write!(f, "{protocol}"),
+            None if *self == GroupProtocolArg::Share => f.write_str("share"),
             None => f.write_str("none"),
         }
     }

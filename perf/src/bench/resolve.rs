@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use engine::record::Codec;
 
-use super::load_options::LoadOptions;
+use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::quantity::{AcksArg, Bytes, CodecArg, DurationArg, RatePlan, SettingArg, SizeRange, ThreadsArg};
 use super::slo::Slo;
 use crate::load::access::ConnectionConfig;
 use crate::load::plan::{
-    Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Membership, Mode, Pace, Payload, Plan, Stage, TopicDurability,
+    Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Membership, Mode, Pace, Payload, Plan, QueueSettings, Stage,
+    TopicDurability,
 };
 use crate::load::schedule;
 use crate::load::warm::WarmRule;
@@ -38,6 +39,9 @@ const ANSWERS_MAX: Duration = Duration::from_secs(30);
 
 /// Kafka's default `auto.commit.interval.ms`.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Kafka's default `max.poll.records`.
+const MAX_POLL_RECORDS: usize = 500;
 
 /// Replicas of a topic on several brokers.
 const REPLICAS: i16 = 3;
@@ -189,6 +193,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         },
         groups: p.maybe("groups", |k| &k.groups).unwrap_or(1),
         membership: membership(p, mode),
+        queue: queue(p, mode),
         start_at: p.maybe("start-at", |k| &k.start_at).unwrap_or_default(),
         catch_up: p.maybe("catch-up", |k| &k.catch_up).unwrap_or(0),
         catch_up_after: p.maybe("catch-up-after", |k| &k.catch_up_after).map_or(Duration::ZERO, |t| t.0),
@@ -248,6 +253,17 @@ fn membership(p: &mut OptionResolver<'_>, mode: Mode) -> Option<Membership> {
         protocol: p.maybe("group-protocol", |k| &k.group_protocol)?.protocol()?,
         commit_interval: p.pick("commit-interval", |k| &k.commit_interval, || DurationArg(COMMIT_INTERVAL)).0,
         per_topic: p.maybe("group-per-topic", |k| &k.group_per_topic).unwrap_or(false),
+    })
+}
+
+fn queue(p: &mut OptionResolver<'_>, mode: Mode) -> Option<QueueSettings> {
+    let protocol = p.flags.group_protocol.or(p.file.group_protocol.filter(|_| mode == Mode::Both));
+    (protocol == Some(GroupProtocolArg::Share)).then(|| QueueSettings {
+        processing_time: p.pick("processing-time", |k| &k.processing_time, || DurationArg(Duration::ZERO)).0,
+        max_poll_records: p.pick("max-poll-records", |k| &k.max_poll_records, || MAX_POLL_RECORDS),
+        release_fraction: p
+            .maybe("release-fraction", |k| &k.release_fraction)
+            .map_or(0.0, |fraction| fraction.0),
     })
 }
 

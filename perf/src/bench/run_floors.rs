@@ -146,6 +146,7 @@ fn ceiling(plan: &Plan, cores: Cores) -> anyhow::Result<f64> {
         warm_rule: None,
         transaction: None,
         membership: None,
+        queue: None,
         existing_topic: false,
         worker: None,
         stages: Vec::new(),

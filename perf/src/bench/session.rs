@@ -128,7 +128,7 @@ impl BenchSession {
         if self.args.null {
             // The null broker keeps only recent records and has no group coordinator.
             (plan.read_back, plan.catch_up) = (false, 0);
-            if plan.membership.take().is_some() {
+            if plan.membership.take().is_some() || plan.queue.take().is_some() {
                 terminal::note("note    consumers do not join groups or commit on the null broker");
             }
             plan.preload_bytes =

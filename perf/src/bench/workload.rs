@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::{Args, Command};
 
-use super::load_options::{LoadOptions, PACES};
+use super::load_options::{GroupProtocolArg, LoadOptions, PACES};
 use super::{BenchArgs, builtin, omb};
 use crate::exit::UsageError;
 use crate::text;
@@ -79,9 +79,18 @@ pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
     // Leaders in a running cluster can change at any time, and only idempotent producers retry.
     file.prefer_idempotence |= !args.brokers.is_empty();
     let needs_groups = flags.commit_interval.is_some() || flags.group_per_topic == Some(true);
-    if needs_groups && flags.group_protocol.or(file.group_protocol).is_none() {
+    let protocol = flags.group_protocol.or(file.group_protocol);
+    if needs_groups && matches!(protocol, None | Some(GroupProtocolArg::Share)) {
         bail!(UsageError::new(
             "--commit-interval and --group-per-topic require --group-protocol classic or consumer"
+        ));
+    }
+    let needs_share_groups = flags.processing_time.is_some()
+        || flags.max_poll_records.is_some()
+        || flags.release_fraction.is_some();
+    if needs_share_groups && protocol != Some(GroupProtocolArg::Share) {
+        bail!(UsageError::new(
+            "--processing-time, --max-poll-records and --release-fraction require --group-protocol share"
         ));
     }
     if flags.existing_topic.or(file.existing_topic) == Some(true) {
@@ -219,6 +228,8 @@ mod tests {
             ("bench --existing-topic --topic t", "requires --brokers"),
             ("bench --existing-topic -b b:1", "--topic NAME"),
             ("bench --existing-topic -b b:1 --topic t --promise durable", "remove --promise"),
+            ("bench --processing-time 1ms", "require --group-protocol share"),
+            ("bench --workload queue --commit-interval 1s", "classic or consumer"),
             ("bench --commit-interval 1s", "require --group-protocol"),
         ] {
             let args = crate::bench::Bench::parse(line.split(' ')).expect(line).args;

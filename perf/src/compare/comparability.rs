@@ -20,9 +20,12 @@ const OMB_WARNING: &str = "only some of these runs use the topics and subscripti
     (setting load.omb-revision); earlier releases ran such workloads on one topic, so repeat the older runs";
 
 /// Settings that shape the load but are not in `report.load`, with the value that their absence implies.
-const LOAD_SETTINGS: [(&str, &str); 4] = [
+const LOAD_SETTINGS: [(&str, &str); 7] = [
     ("group-protocol", "none"),
     ("commit-interval", "none"),
+    ("processing-time", "none"),
+    ("max-poll-records", "none"),
+    ("release-fraction", "0%"),
     ("request-size", "none"),
     ("group-per-topic", "false"),
 ];

@@ -21,6 +21,7 @@
 //! | `cpus` | CPU discovery and pinning |
 //! | `first_write` | Writes one record to each partition before the run |
 //! | `producer`, `consumer` | The clients that the event loop drives |
+//! | `group`, `share` | The protocols of consumer groups and share groups |
 //! | `delivery`, `waiting` | Batches that are in flight or waiting for a leader |
 //! | `transaction`, `coordinator` | Transactions and the connection to the transaction coordinator |
 //! | `leaders`, `failover` | Tracks partition leaders and handles leader changes |
@@ -84,6 +85,7 @@ mod reporter;
 mod run;
 pub mod schedule;
 pub mod setup;
+pub mod share;
 mod sizes;
 mod slice;
 mod slice_result;

@@ -9,6 +9,7 @@ use super::group::GroupStats;
 use super::plan::{Pace, Plan, WORKERS_MAX};
 use super::progress::Progress;
 use super::recorder::{Commits, Measurements};
+use super::share::ShareStats;
 use super::slice_result::{SliceFailure, SliceResult};
 use super::totals::{SetupTimes, ThreadUsage};
 use super::warm::WarmUp;
@@ -33,6 +34,8 @@ pub struct Outcome {
     pub transactions: Option<(u8, Commits)>,
     /// Present with real consumer groups.
     pub groups: Option<GroupStats>,
+    /// Present with share groups.
+    pub share_groups: Option<ShareStats>,
     /// The data check, over everything sent.
     pub findings: DataCheckCounts,
     /// Whether the records were read and checked.
@@ -96,6 +99,7 @@ impl Outcome {
             measured: Measurements::of(result.timeline.intervals().collect()),
             transactions: totals.transactions,
             groups: totals.groups,
+            share_groups: totals.share_groups,
             checked: verdict.as_ref().is_some_and(|verdict| verdict.checked),
             all_slices,
             findings: verdict.map(|verdict| verdict.total).unwrap_or_default(),

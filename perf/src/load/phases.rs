@@ -12,7 +12,8 @@ use super::check::ReadEnd;
 use super::clock::now_ns;
 use super::consumer::{Consumer, ConsumerAssignment, Role, leave_groups};
 use super::event_loop::{CHECK_NS, EventLoop, QUIET_MAX};
-use super::plan::{Acks, Mode, Plan, StartAt};
+use super::group::share_member::create_share_groups;
+use super::plan::{Acks, Mode, Plan, RECORD_LOCK_DURATION, StartAt};
 use super::producer::Producer;
 use super::progress::Phase;
 use super::slice_result::SliceResult;
@@ -64,6 +65,9 @@ impl<'a> LoadPhases<'a> {
             // They only wrote the preload, and a broker closes idle connections.
             self.event_loop.producers.clear();
         }
+        if self.plan.queue.is_some() {
+            self.prepare_share_groups()?;
+        }
         if self.plan.mode.fetches() {
             let role = if self.plan.mode.produces() { Role::Tail } else { Role::Again };
             self.add_consumers(role, self.plan.groups, self.plan.consumers)?;
@@ -82,12 +86,25 @@ impl<'a> LoadPhases<'a> {
         if self.plan.mode.produces() { self.verify() } else { Ok(()) }
     }
 
+    /// The first records are few, so they are read and checked. A preload is read only if it is meant as a backlog.
+    fn skips_prepared(&self) -> bool {
+        let has_preload = self.plan.preload_bytes > 0 || self.event_loop.tally.max_records_per_s.is_some();
+        has_preload && self.plan.start_at == StartAt::End
+    }
+
+    /// The first slice sets the start offsets while the others wait, because that requires empty groups.
+    fn prepare_share_groups(&mut self) -> Result<(), LoadError> {
+        if self.event_loop.slice.owns(0) && !self.event_loop.stopped() {
+            let starts = if self.skips_prepared() { &self.prepared_ends } else { self.starts };
+            create_share_groups(&self.event_loop.run, starts)?;
+        }
+        self.event_loop.barrier(BarrierState::default()).map(drop)
+    }
+
     /// Starts this slice's share of `groups` groups with `of` consumers each.
     fn add_consumers(&mut self, role: Role, groups: usize, of: usize) -> Result<(), LoadError> {
+        let skips_prepared = role == Role::Tail && self.skips_prepared();
         let (plan, EventLoop { run, tally, consumers, slice, .. }) = (self.plan, &mut self.event_loop);
-        // The first records are few, so they are read and checked. A preload is read only if it is meant as a backlog.
-        let has_preload = plan.preload_bytes > 0 || tally.max_records_per_s.is_some();
-        let skips_prepared = role == Role::Tail && has_preload && plan.start_at == StartAt::End;
         if skips_prepared {
             tally.records_skipped = tally.records_acked;
         }
@@ -132,6 +149,7 @@ impl<'a> LoadPhases<'a> {
     fn begin(&mut self, began_ns: u64, window_ns: u64, length: Duration) -> Result<(), LoadError> {
         self.start_schedules(began_ns, window_ns);
         self.event_loop.run_until(began_ns)?;
+        self.event_loop.consumers.iter_mut().for_each(Consumer::start);
         self.event_loop.enter(Phase::WarmUp, began_ns, length);
         Ok(())
     }
@@ -259,6 +277,8 @@ impl<'a> LoadPhases<'a> {
     fn await_consumers(&mut self, expected: u64) -> Result<ReadEnd, LoadError> {
         let is_caught_up =
             |this: &EventLoop<'_>| this.consumers.iter().all(|c| c.is_caught_up(&this.tally.ends));
+        // A queue can be quiet until the locks of a lost session expire.
+        let quiet_max = QUIET_MAX + self.plan.queue.map_or(Duration::ZERO, |_| RECORD_LOCK_DURATION);
         let (mut read, mut read_ns) = (None, 0);
         loop {
             let consumers_pending = !self.event_loop.until_quiet(ROUND, is_caught_up)?;
@@ -275,7 +295,7 @@ impl<'a> LoadPhases<'a> {
                 ReadEnd::CaughtUp
             } else if sum.stopped {
                 ReadEnd::Interrupted
-            } else if Duration::from_nanos(sum.time_ns.saturating_sub(read_ns)) > QUIET_MAX {
+            } else if Duration::from_nanos(sum.time_ns.saturating_sub(read_ns)) > quiet_max {
                 ReadEnd::Stalled
             } else {
                 self.event_loop.run_until(now_ns() + CHECK_NS)?;
@@ -293,7 +313,7 @@ impl<'a> LoadPhases<'a> {
         self.event_loop.tally.recorder.close_window(now);
         self.event_loop.report(now);
         let interrupted = self.event_loop.stop.load(Ordering::Relaxed);
-        leave_groups(&mut self.event_loop.consumers, &self.event_loop.run);
+        leave_groups(&self.event_loop.consumers, &self.event_loop.run);
         let EventLoop { run, tally, meter, .. } = &self.event_loop;
         SliceResult {
             totals: tally.totals(run, meter.usage()),

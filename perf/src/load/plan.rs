@@ -41,6 +41,9 @@ pub const RTT_MAX: Duration = Duration::from_secs(5);
 /// The longest time that a transaction takes records: half of the time-out that Kafka's clients ask for.
 pub const TRANSACTION_TIME_MAX: Duration = Duration::from_secs(30);
 
+/// Kafka's default `group.share.record.lock.duration.ms`.
+pub const RECORD_LOCK_DURATION: Duration = Duration::from_secs(30);
+
 /// When a producer commits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TransactionSize {
@@ -298,6 +301,17 @@ pub struct Membership {
     pub per_topic: bool,
 }
 
+/// How the members of share groups process records.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct QueueSettings {
+    /// The time that a consumer spends on each record.
+    pub processing_time: Duration,
+    /// Kafka's `max.poll.records`. A broker may exceed it to complete a batch.
+    pub max_poll_records: usize,
+    /// The fraction of first deliveries that are released instead of accepted.
+    pub release_fraction: f64,
+}
+
 /// This process's role in a run with several workers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Worker {
@@ -366,6 +380,8 @@ pub struct Plan {
     pub groups: usize,
     /// Makes them real consumer groups. `None` assigns partitions manually and commits nothing.
     pub membership: Option<Membership>,
+    /// Makes them share groups instead.
+    pub queue: Option<QueueSettings>,
     /// In mode `both`: where they begin.
     pub start_at: StartAt,
     /// In mode `both`: readers of one more group that reads the preload from its start, again and again.

@@ -15,6 +15,7 @@ use super::keys::Keys;
 use super::leaders::Leaders;
 use super::plan::{Pace, Plan};
 use super::recorder::{Commits, Recorder};
+use super::share::ShareStats;
 use super::topics::{Topics, TopicsView};
 use super::totals::{SetupTimes, ThreadUsage, Totals};
 
@@ -34,6 +35,8 @@ pub(super) struct RunContext {
     pub(super) fetch_version: i16,
     /// `None` if the broker does not support ListOffsets.
     pub(super) offsets_version: Option<i16>,
+    /// `None` if the broker does not support share groups.
+    pub(super) share_fetch_version: Option<i16>,
     /// `None` in a run without transactions.
     pub(super) transactions: Option<TransactionProtocol>,
     pub(super) leaders: Leaders,
@@ -66,6 +69,7 @@ impl RunContext {
                 .map_or(version(ApiKey::Produce)?, |protocol| protocol.produce_version),
             fetch_version: version(ApiKey::Fetch)?,
             offsets_version: versions.of(ApiKey::ListOffsets),
+            share_fetch_version: versions.of(ApiKey::ShareFetch),
             transactions,
             leaders: Leaders::new(view)?,
             filler: Filler::new(plan),
@@ -82,6 +86,11 @@ impl RunContext {
     /// The inverse of [`RunContext::stamp_ns`].
     pub(super) fn local_ns(&self, stamp_ns: u64) -> u64 {
         self.clock.local_ns(stamp_ns)
+    }
+
+    /// The prefix lets one ACL pattern cover topics and groups. The run ID keeps other groups safe from deletion.
+    pub(super) fn group_id(&self, prefix: &str, index: usize) -> String {
+        format!("{prefix}-{:08x}-g{index}", self.id)
     }
 
     /// It begins with the topic, so that one prefix serves the ACLs of both.
@@ -130,6 +139,7 @@ pub(super) struct RunCounters {
     pub(super) recorder: Recorder,
     pub(super) commits: Commits,
     pub(super) group_stats: GroupStats,
+    pub(super) share_stats: ShareStats,
     pub(super) checker: Checker,
     pub(super) ledgers: Ledgers,
     pub(super) setup: Option<SetupTimes>,
@@ -162,6 +172,7 @@ impl RunCounters {
             recorder: Recorder::new(u64::MAX, u64::MAX, plan.interval),
             commits: Commits::new(),
             group_stats: GroupStats::default(),
+            share_stats: ShareStats::default(),
             checker: Checker::new(run_id, plan.producers, plan.expiry(), plan.existing_topic),
             ledgers: Ledgers::default(),
             setup: None,
@@ -205,6 +216,7 @@ impl RunCounters {
             started_unix_ms: started.then(|| (run.stamp_ns(self.window.start) / 1_000_000) as i64),
             transactions: run.transactions.map(|protocol| (protocol.number(), self.commits.clone())),
             groups: run.plan.membership.map(|_| self.group_stats.clone()),
+            share_groups: run.plan.queue.map(|_| self.share_stats),
             failovers: failed_over
                 .map(|partition| (partition, self.waits.get(&partition).copied().unwrap_or(0)))
                 .collect(),

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::group::GroupStats;
 use super::recorder::Commits;
+use super::share::ShareStats;
 
 /// How long it took to prepare the topics, in milliseconds from the request that creates them.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -50,6 +51,8 @@ pub struct Totals {
     pub transactions: Option<(u8, Commits)>,
     /// Present with real consumer groups.
     pub groups: Option<GroupStats>,
+    /// Present with share groups.
+    pub share_groups: Option<ShareStats>,
     /// Partitions that lost their leader, each with the longest wait for an acknowledgement in nanoseconds.
     pub failovers: BTreeMap<usize, u64>,
     /// One entry per generator thread.
@@ -79,6 +82,9 @@ impl Totals {
         }
         if let Some(groups) = &other.groups {
             self.groups.get_or_insert_default().add(groups);
+        }
+        if let Some(groups) = &other.share_groups {
+            self.share_groups.get_or_insert_default().add(groups);
         }
         self.threads.extend(&other.threads);
         self.started_unix_ms = self.started_unix_ms.or(other.started_unix_ms);

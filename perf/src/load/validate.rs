@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::plan::{
     Acks, CLIENTS_MAX, DEPTH_MAX, IDEMPOTENT_DEPTH_MAX, KeySpread, Mode, PARTITIONS_MAX, PRODUCERS_MAX, Pace,
-    Plan, RTT_MAX, STREAMS_MAX, Stage, THREADS_MAX, TRANSACTION_TIME_MAX, TransactionSize, WORKERS_MAX,
+    Plan, RECORD_LOCK_DURATION, RTT_MAX, STREAMS_MAX, Stage, THREADS_MAX, TRANSACTION_TIME_MAX,
+    TransactionSize, WORKERS_MAX,
 };
 use super::stamp::STAMP_BYTES;
 
@@ -61,6 +62,13 @@ pub enum PlanError {
     AcrossWorkers { what: &'static str, advice: &'static str },
     #[error("consumer groups that commit offsets require --mode both")]
     MembershipMode,
+    #[error("share groups require --mode both and --acks all, and do not support --transactional")]
+    QueueMode,
+    #[error(
+        "--processing-time times --max-poll-records must be below {} s, the default duration of a record lock; lower one of them",
+        RECORD_LOCK_DURATION.as_secs()
+    )]
+    ProcessingTime,
 }
 
 fn range(name: &'static str, got: usize, min: usize, max: usize) -> Result<(), PlanError> {
@@ -74,6 +82,7 @@ impl Plan {
         self.check_counts()?;
         self.check_worker()?;
         self.check_consumers()?;
+        self.check_queue()?;
         self.check_pace()?;
         self.check_transaction()?;
         let prepared = self.preload_bytes > 0 || matches!(self.pace, Pace::OfMax { .. });
@@ -169,6 +178,19 @@ impl Plan {
         }
         if self.catch_up > 0 && (self.mode != Mode::Both || self.preload_bytes == 0) {
             return Err(PlanError::CatchUp);
+        }
+        Ok(())
+    }
+
+    fn check_queue(&self) -> Result<(), PlanError> {
+        let Some(queue) = self.queue else { return Ok(()) };
+        // The run ends when the group has no lag, which counts only records below the high watermark.
+        if self.mode != Mode::Both || self.acks != Acks::All || self.transaction.is_some() {
+            return Err(PlanError::QueueMode);
+        }
+        range("--max-poll-records", queue.max_poll_records, 1, i32::MAX as usize)?;
+        if queue.processing_time.saturating_mul(queue.max_poll_records as u32) >= RECORD_LOCK_DURATION {
+            return Err(PlanError::ProcessingTime);
         }
         Ok(())
     }

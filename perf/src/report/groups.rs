@@ -1,9 +1,10 @@
-//! Consumer groups that joined and committed, in a report.
+//! Consumer groups and share groups in a report.
 
 use serde::{Deserialize, Serialize};
 
 use super::json::Percentiles;
 use super::units;
+use crate::load::share::ShareStats;
 
 /// All consumer groups of a run during the measurement.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -67,4 +68,17 @@ impl ConsumerGroups {
             .collect();
         Some(format!("{} records per partition", figures.join(" · ")))
     }
+}
+
+/// The counts of share groups in one line.
+pub(super) fn share_sentence(stats: &ShareStats) -> String {
+    let counts = [
+        (stats.delivered, "delivered"),
+        (stats.accepted, "accepted"),
+        (stats.released, "released"),
+        (stats.unconfirmed, "unconfirmed"),
+        (stats.redelivered, "redelivered"),
+    ];
+    let counts = counts.map(|(count, name)| format!("{} {name}", units::grouped(count)));
+    format!("{} · highest delivery count {}", counts.join(" · "), stats.delivery_count_max)
 }

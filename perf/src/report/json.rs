@@ -22,6 +22,7 @@ use super::quantile::{LADDER, carried_ns};
 use super::remote::RemoteCluster;
 use super::units;
 use crate::load::check::DataCheckCounts;
+use crate::load::share::ShareStats;
 
 /// The whole document.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -77,6 +78,9 @@ pub struct RunReport {
     /// Commits, lag and rebalances; `None` unless consumers joined groups.
     #[serde(default)]
     pub consumer_groups: Option<ConsumerGroups>,
+    /// Deliveries and acknowledgements; `None` without share groups.
+    #[serde(default)]
+    pub share_groups: Option<ShareStats>,
     /// The generator's threads and workers.
     #[serde(default)]
     pub generator: GeneratorFacts,
@@ -119,6 +123,11 @@ impl RunReport {
     /// The effective value of a setting, such as `load.threads`.
     pub fn setting(&self, name: &str) -> Option<&str> {
         self.settings.iter().find(|setting| setting.name == name).map(|setting| setting.value.as_str())
+    }
+
+    /// What a passed data check proves about the records that were read. Share groups have no order.
+    pub(super) fn verified_property(&self) -> &'static str {
+        if self.share_groups.is_some() { "accepted unchanged" } else { "read back in order and unchanged" }
     }
 
     /// Why the report is partial; `None` if it is complete.

@@ -4,8 +4,9 @@ use super::generator::{GeneratorFacts, GeneratorThread, WorkerFacts};
 use super::groups::ConsumerGroups;
 use super::remote::{RemoteBroker, RemoteCluster, TopicDurability};
 use super::{Run, sample};
+use crate::load::share::ShareStats;
 
-/// [`sample::run`] with workers, consumer groups and three remote brokers.
+/// [`sample::run`] with workers, both kinds of groups and three remote brokers.
 pub fn run(seed: u64) -> Run {
     let mut run = sample::run(seed);
     let report = &mut run.document;
@@ -34,6 +35,14 @@ pub fn run(seed: u64) -> Run {
         rebalance_pause_us: Some(sample::spread(12_000.0, 2)),
         lag_records: Some(sample::spread(10.0, 200_000)),
         ..ConsumerGroups::default()
+    });
+    report.share_groups = Some(ShareStats {
+        delivered: 1_010,
+        redelivered: 10,
+        released: 10,
+        accepted: 1_000,
+        unconfirmed: 0,
+        delivery_count_max: 2,
     });
     let broker = |id| RemoteBroker {
         id,

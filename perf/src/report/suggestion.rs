@@ -8,7 +8,7 @@ use crate::bench::builtin;
 use crate::bench::load_options::PACES;
 
 /// Flags that do not apply to the null broker.
-const NOT_FOR_NULL_BROKER: [&str; 12] = [
+const NOT_FOR_NULL_BROKER: [&str; 15] = [
     "null",
     "set",
     "broker-binary",
@@ -21,6 +21,9 @@ const NOT_FOR_NULL_BROKER: [&str; 12] = [
     "group-protocol",
     "group-per-topic",
     "commit-interval",
+    "processing-time",
+    "max-poll-records",
+    "release-fraction",
 ];
 
 /// Whether the run loaded brokers that were given with `--brokers`.

@@ -8,7 +8,7 @@ use super::Run;
 use super::cluster::sentences;
 use super::data::{CheckVerdict, LatencySet, OTHERS_SHARE_MAX};
 use super::disk::per_s;
-use super::groups::ConsumerGroups;
+use super::groups::{ConsumerGroups, share_sentence};
 use super::json::{Percentiles, RunReport, Transactions};
 use super::quantile::{LADDER, carried_ns};
 use super::remote::{RemoteBroker, RemoteCluster};
@@ -58,6 +58,9 @@ pub fn figures(run: &Run) -> String {
     if let Some(groups) = &document.consumer_groups {
         line(&mut out, &format!("groups: {}", groups.sentence()));
         groups.lag_sentence().iter().for_each(|lag| line(&mut out, &format!("lag: {lag}")));
+    }
+    if let Some(stats) = &document.share_groups {
+        line(&mut out, &format!("queue: {}", share_sentence(stats)));
     }
     disk(&mut out, document);
     check(&mut out, document);

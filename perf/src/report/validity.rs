@@ -71,7 +71,7 @@ pub fn rest(document: &RunReport) -> Option<InvalidRunAdvice> {
     let mut holds = Vec::new();
     if document.check.verdict == CheckVerdict::Passed {
         let read = units::grouped(document.check.found.read);
-        holds.push(format!("the data check passed: {read} records were read back in order and unchanged"));
+        holds.push(format!("the data check passed: {read} records were {}", document.verified_property()));
     }
     let moved = document.throughput_read.filter(|_| document.throughput.records == 0);
     let moved = moved.unwrap_or(document.throughput);

@@ -83,6 +83,7 @@ fn a_report_without_these_keys_is_read() {
         "/partial_reasons",
         "/generator",
         "/consumer_groups",
+        "/share_groups",
         "/remote",
         "/load/topics",
         "/check/unchecked",

@@ -1,5 +1,6 @@
-//! `ringlog bench` with consumer groups that join and commit.
+//! `ringlog bench` with consumer groups and share groups.
 
+use std::fmt::Display;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -28,7 +29,7 @@ fn start_broker() -> (Broker, String) {
 struct Bench(Child);
 
 impl Bench {
-    fn start(address: &str, protocol: GroupProtocol, out: &Path, arguments: &str) -> Bench {
+    fn start(address: &str, protocol: impl Display, out: &Path, arguments: &str) -> Bench {
         let common =
             "--rate 200 --warmup 0s --threads 2 --producers 2 --consumers 2 --topics 2 --partitions 2";
         let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
@@ -110,4 +111,22 @@ fn evicted_members_rejoin_and_their_redeliveries_are_not_duplicates() {
         );
         assert!(groups(&address, "list").is_empty(), "{protocol}");
     }
+}
+
+#[test]
+fn share_groups_accept_every_record_and_count_redeliveries() {
+    let dir = directory();
+    let (_broker, address) = start_broker();
+    let out = dir.path().join("share");
+    let arguments = "--groups 2 --duration 500ms --processing-time 1ms --release-fraction 25%";
+    let report = Bench::start(&address, "share", &out, arguments).report(&out);
+    let (check, stats) = (report.check, report.share_groups.expect("share group figures"));
+    let expected =
+        DataCheckCounts { read: 2 * check.sent, redelivered: stats.released, ..DataCheckCounts::default() };
+    assert_eq!(check.found, expected);
+    assert_eq!(
+        (stats.accepted, stats.redelivered, stats.delivery_count_max),
+        (2 * check.sent, stats.released, 2)
+    );
+    assert!(groups(&address, "list").is_empty());
 }

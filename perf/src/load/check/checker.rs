@@ -1,9 +1,11 @@
 //! The consumers' side of the data check.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::evidence::{Evidence, ReaderGroup, SessionEvidence};
 use super::ledger::Ledgers;
+use super::queue::{Acceptance, QueueEvidence};
+use super::sequence_set::SequenceSet;
 use super::span::Span;
 use super::verdict::ReadEnd;
 use crate::load::plan::Expiry;
@@ -12,6 +14,10 @@ use crate::load::stamp::Stamp;
 /// Identifies one consumer's ownership of one partition, from assignment to revocation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SessionId(usize);
+
+/// Identifies one partition of one share group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct QueueId(usize);
 
 #[derive(Debug)]
 struct Session {
@@ -30,6 +36,8 @@ pub struct Checker {
     existing_topic: bool,
     groups: BTreeSet<ReaderGroup>,
     sessions: Vec<Session>,
+    queue_ids: BTreeMap<(ReaderGroup, u32), QueueId>,
+    queues: Vec<QueueEvidence>,
     records_read: u64,
 }
 
@@ -38,7 +46,17 @@ impl Checker {
     #[must_use]
     pub fn new(run: u32, producers: usize, expiry: Expiry, existing_topic: bool) -> Checker {
         let (groups, sessions) = (BTreeSet::new(), Vec::new());
-        Checker { run, producers, expiry, existing_topic, groups, sessions, records_read: 0 }
+        Checker {
+            run,
+            producers,
+            expiry,
+            existing_topic,
+            groups,
+            sessions,
+            queue_ids: BTreeMap::new(),
+            queues: Vec::new(),
+            records_read: 0,
+        }
     }
 
     /// Declares a group, so that its records count as unchecked even if it never gets an assignment.
@@ -126,6 +144,39 @@ impl Checker {
         evidence.origin
     }
 
+    /// The handle for a partition of a share group, which all its members on this thread use.
+    pub fn queue(&mut self, group: ReaderGroup, partition: usize) -> QueueId {
+        *self.queue_ids.entry((group, partition as u32)).or_insert_with(|| {
+            self.queues.push(QueueEvidence::default());
+            QueueId(self.queues.len() - 1)
+        })
+    }
+
+    /// Checks a record that a share consumer acquired, and returns its stamp if it belongs to this run.
+    pub fn deliver(&mut self, queue: QueueId, offset: u64, value: &[u8]) -> Option<Stamp> {
+        let queue = &mut self.queues[queue.0];
+        match Stamp::read(value).filter(|stamp| stamp.run == self.run) {
+            Some(stamp) if (stamp.producer as usize) < self.producers => {
+                queue.deliver(offset, stamp);
+                self.records_read += 1;
+                return Some(stamp);
+            }
+            None if self.existing_topic => queue.foreign += 1,
+            _ => queue.corrupt += 1,
+        }
+        None
+    }
+
+    /// Counts an unreadable batch that a share consumer received.
+    pub fn corrupt_delivery(&mut self, queue: QueueId) {
+        self.queues[queue.0].corrupt += 1;
+    }
+
+    /// Notes the result of accepting the records at these offsets.
+    pub fn accept(&mut self, queue: QueueId, offsets: &SequenceSet, acceptance: Acceptance) {
+        self.queues[queue.0].accept(offsets, acceptance);
+    }
+
     /// The records of this run that were read so far, including redeliveries.
     #[must_use]
     pub fn records_read(&self) -> u64 {
@@ -148,6 +199,8 @@ impl Checker {
             sent: ledgers.to_vec(),
             groups: self.groups.iter().copied().collect(),
             sessions: self.sessions.iter().map(snapshot).collect(),
+            queues: self.queue_ids.iter().map(|(key, id)| (*key, self.queues[id.0].clone())).collect(),
+            stalled: end == ReadEnd::Stalled,
             interrupted: end == ReadEnd::Interrupted && !self.groups.is_empty(),
         }
     }

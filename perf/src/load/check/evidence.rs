@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::SentSequences;
+use super::queue::{self, QueueEvidence};
 use super::span::Span;
 use super::verdict::{DataCheckCounts, PartitionCheck, ReadEnd, Scope};
 use crate::load::plan::Expiry;
@@ -24,13 +25,21 @@ pub enum ReaderGroup {
     Repeat(usize),
     /// Reads everything after the load.
     ReadBack,
+    /// Like `Tail`, but its consumers form a share group.
+    Share {
+        /// The group's index.
+        index: usize,
+        /// Whether it starts after the records that were written before the load.
+        skips_prepared: bool,
+    },
 }
 
 impl ReaderGroup {
     fn scope(self) -> Scope {
         match self {
-            ReaderGroup::Tail { skips_prepared: true, .. } => Scope::AfterPrepared,
-            ReaderGroup::Tail { .. } | ReaderGroup::ReadBack => Scope::All,
+            ReaderGroup::Tail { skips_prepared: true, .. }
+            | ReaderGroup::Share { skips_prepared: true, .. } => Scope::AfterPrepared,
+            ReaderGroup::Tail { .. } | ReaderGroup::Share { .. } | ReaderGroup::ReadBack => Scope::All,
             ReaderGroup::Repeat(_) => Scope::Prepared,
         }
     }
@@ -57,6 +66,12 @@ pub struct Evidence {
     pub(super) sent: Vec<(u32, u32, SentSequences)>,
     pub(super) groups: Vec<ReaderGroup>,
     pub(super) sessions: Vec<SessionEvidence>,
+    /// By share group and partition.
+    #[serde(default)]
+    pub(super) queues: Vec<((ReaderGroup, u32), QueueEvidence)>,
+    /// Whether reading ended because the broker delivered nothing more.
+    #[serde(default)]
+    pub(super) stalled: bool,
     /// Whether some thread may have read more than this evidence shows.
     pub(super) interrupted: bool,
 }
@@ -84,6 +99,8 @@ impl Evidence {
         self.groups.sort_unstable();
         self.groups.dedup();
         self.sessions.extend(other.sessions);
+        self.queues.extend(other.queues);
+        self.stalled |= other.stalled;
         self.interrupted |= other.interrupted;
     }
 
@@ -99,6 +116,11 @@ impl Evidence {
             sent.entry(session.partition).or_default();
             sessions.entry((session.group, session.partition)).or_default().push(session);
         }
+        let mut queues: BTreeMap<_, Vec<&QueueEvidence>> = BTreeMap::new();
+        for ((group, partition), queue) in &self.queues {
+            sent.entry(*partition).or_default();
+            queues.entry((*group, *partition)).or_default().push(queue);
+        }
         let has_all_reads = all_slices && !self.interrupted;
         let mut verdict = Verdict { checked: !self.groups.is_empty(), ..Verdict::default() };
         for group in &self.groups {
@@ -112,7 +134,13 @@ impl Evidence {
                     origin: sessions.iter().map(|session| session.origin).min().unwrap_or(0),
                     has_all_reads,
                 };
-                counts.add(&judge_sessions(&check, sessions));
+                counts.add(&match group {
+                    ReaderGroup::Share { .. } => {
+                        let parts = queues.get(&(*group, *partition)).map_or(&[][..], Vec::as_slice);
+                        queue::judge(&check, parts, self.stalled)
+                    }
+                    _ => judge_sessions(&check, sessions),
+                });
             }
             if *group == ReaderGroup::ReadBack && has_all_reads && counts.unchecked == 0 {
                 verdict.read_back_lost = Some(counts.lost);

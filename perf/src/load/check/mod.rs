@@ -12,20 +12,24 @@
 //! | `checker` | Collects spans while consumers read |
 //! | `evidence` | The serialisable, mergeable result of one thread |
 //! | `verdict` | Compares a partition's spans with its ledgers |
+//! | `queue` | The evidence and verdict for share groups |
 //!
-//! Memory grows with the number of streams, rebalances and gaps, but not with the number of records or commits.
+//! Memory grows with the number of streams, rebalances and gaps, but not with the number of records or commits. Share
+//! consumers on different threads that read the same partition leave gaps in each other's evidence.
 
 mod checker;
 mod evidence;
 mod ledger;
+mod queue;
 mod sequence_set;
 mod span;
 #[cfg(test)]
 mod tests;
 mod verdict;
 
-pub use checker::{Checker, SessionId};
+pub use checker::{Checker, QueueId, SessionId};
 pub use evidence::{Evidence, ReaderGroup, Verdict};
 pub use ledger::{Ledgers, SentSequences};
+pub use queue::Acceptance;
 pub use sequence_set::SequenceSet;
 pub use verdict::{DataCheckCounts, ReadEnd};

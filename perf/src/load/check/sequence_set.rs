@@ -41,6 +41,13 @@ impl SequenceSet {
         other.ranges().for_each(|range| self.insert(range));
     }
 
+    /// Sorts first, because adding interleaved sets one by one takes quadratic time.
+    pub(super) fn union<'a>(sets: impl IntoIterator<Item = &'a SequenceSet>) -> SequenceSet {
+        let mut ranges: Vec<_> = sets.into_iter().flat_map(|set| set.0.iter().copied()).collect();
+        ranges.sort_unstable();
+        ranges.into()
+    }
+
     pub(super) fn ranges(&self) -> impl Iterator<Item = Range<u64>> + '_ {
         self.0.iter().map(|(start, end)| *start..*end)
     }
@@ -49,12 +56,12 @@ impl SequenceSet {
         self.0.is_empty()
     }
 
-    pub(super) fn count(&self) -> u64 {
+    pub(in crate::load) fn count(&self) -> u64 {
         self.0.iter().map(|(start, end)| end - start).sum()
     }
 
     /// The lowest sequence, or 0.
-    pub(super) fn start(&self) -> u64 {
+    pub(in crate::load) fn start(&self) -> u64 {
         self.0.first().map_or(0, |(start, _)| *start)
     }
 

@@ -100,16 +100,21 @@ pub(super) fn best_cover(spans: &[Span]) -> Vec<&Span> {
 }
 
 /// Stores a map as a list of pairs, because JSON has no integer keys.
-mod pairs {
+pub(super) mod pairs {
     use serde::{Deserialize, Deserializer, Serializer};
 
     use super::{SequenceSet, Streams};
 
-    pub(super) fn serialize<S: Serializer>(streams: &Streams, to: S) -> Result<S::Ok, S::Error> {
+    pub(in crate::load::check) fn serialize<S: Serializer>(
+        streams: &Streams,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
         to.collect_seq(streams)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Streams, D::Error> {
+    pub(in crate::load::check) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Streams, D::Error> {
         Ok(Vec::<(u32, SequenceSet)>::deserialize(from)?.into_iter().collect())
     }
 }

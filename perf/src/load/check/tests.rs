@@ -282,3 +282,49 @@ fn evidence_does_not_grow_with_records_or_commits() {
     };
     assert_eq!(size(100), size(999));
 }
+
+/// Checks three records of a queue. Each delivery, given as offset, sequence and result, is on a worker of its own.
+fn queue_verdict(deliveries: &[(u64, u64, Acceptance)], end: ReadEnd) -> DataCheckCounts {
+    let group = ReaderGroup::Share { index: 0, skips_prepared: false };
+    let checker = || Checker::new(RUN, 1, Expiry::Never, false);
+    let (mut first, mut ledgers) = (checker(), Ledgers::default());
+    first.expect_group(group);
+    ledgers.stream(0, 0).next = 3;
+    let mut evidence = first.evidence(&ledgers, end);
+    for &(offset, sequence, acceptance) in deliveries {
+        let mut checker = checker();
+        let queue = checker.queue(group, 0);
+        checker.deliver(queue, offset, &value(RUN, 0, sequence));
+        checker.accept(queue, &vec![(offset, offset + 1)].into(), acceptance);
+        let stored = serde_json::to_string(&checker.evidence(&Ledgers::default(), end)).unwrap();
+        evidence.merge(serde_json::from_str(&stored).unwrap());
+    }
+    evidence.verdict(true).total
+}
+
+#[test]
+fn a_share_group_must_accept_every_record_once() {
+    use Acceptance::{Confirmed, Refused, Unknown};
+    use ReadEnd::{CaughtUp, Interrupted, Stalled};
+    // The deliveries of the middle record, and the expected lost, duplicate, redelivered and unchecked counts.
+    for (middle, end, expected) in [
+        (vec![(1, 1, Confirmed)], CaughtUp, [0, 0, 0, 0]),
+        (vec![(1, 1, Refused), (1, 1, Unknown), (1, 1, Confirmed)], CaughtUp, [0, 0, 2, 0]),
+        (vec![], CaughtUp, [1, 0, 0, 0]),
+        (vec![], Stalled, [1, 0, 0, 0]),
+        (vec![], Interrupted, [0, 0, 0, 1]),
+        (vec![(1, 1, Refused)], CaughtUp, [1, 0, 0, 0]),
+        (vec![(1, 1, Unknown)], CaughtUp, [0, 0, 0, 0]),
+        (vec![(1, 1, Unknown)], Stalled, [0, 0, 0, 1]),
+        (vec![(1, 1, Confirmed), (1, 1, Confirmed)], CaughtUp, [0, 1, 1, 0]),
+        (vec![(1, 1, Confirmed), (3, 1, Confirmed)], CaughtUp, [0, 1, 0, 0]),
+    ] {
+        let found = queue_verdict(&[&[(2, 2, Confirmed), (0, 0, Confirmed)], &middle[..]].concat(), end);
+        assert_eq!(
+            [found.lost, found.duplicate, found.redelivered, found.unchecked],
+            expected,
+            "{middle:?} {end:?}"
+        );
+    }
+    assert_eq!(queue_verdict(&[], Stalled).lost, 3);
+}

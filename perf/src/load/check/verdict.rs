@@ -21,9 +21,9 @@ pub struct DataCheckCounts {
     pub read: u64,
     /// Acknowledged, but deleted by the topic's retention or compaction before being read.
     pub expired: u64,
-    /// Acknowledged, but never read.
+    /// Acknowledged, but never read or, in a share group, never accepted.
     pub lost: u64,
-    /// Additional copies of a record at other offsets.
+    /// Additional copies of a record at other offsets, and repeated acceptances that the broker confirmed.
     pub duplicate: u64,
     /// Stored after a later record of the same producer and partition.
     pub reordered: u64,
@@ -32,7 +32,7 @@ pub struct DataCheckCounts {
     /// Records that could not be verified, because reading ended early or a worker's result is missing.
     #[serde(default)]
     pub unchecked: u64,
-    /// Read again at the same offset after a rebalance, which at-least-once delivery allows.
+    /// Read again at the same offset after a rebalance, a release or a lost lock, which at-least-once delivery allows.
     #[serde(default)]
     pub redelivered: u64,
     /// Records that other clients wrote to an existing topic.
@@ -165,7 +165,7 @@ impl PartitionCheck<'_> {
     }
 
     /// Counts the acknowledged records that were not read: those that the consumers passed, and the rest.
-    fn missing(&self, seen: &Streams, passed: &Streams) -> (u64, u64) {
+    pub(super) fn missing(&self, seen: &Streams, passed: &Streams) -> (u64, u64) {
         let none = SequenceSet::default();
         let (mut missing, mut unread) = (0, 0);
         for (producer, sent) in self.sent {

@@ -78,8 +78,7 @@ impl ConsumerAssignment<'_> {
         let partitions = topics.start * plan.partitions..topics.end * plan.partitions;
         Some(Member::new(MemberConfig {
             membership,
-            // The prefix lets one ACL pattern cover topics and groups. The run ID keeps other groups safe from deletion.
-            group_id: format!("{prefix}-{:08x}-g{}", run.id, self.group),
+            group_id: run.group_id(prefix, self.group),
             reader_group: self.reader_group(),
             index: self.index,
             members,

@@ -14,12 +14,13 @@ use crate::load::plan::Acks;
 use crate::load::run::{RunContext, RunCounters};
 
 /// Kafka's default `fetch.max.wait.ms`.
-const FETCH_WAIT_MS: i32 = 500;
+pub(super) const FETCH_WAIT_MS: i32 = 500;
 
 /// Partitions per request when reading back. Brokers respond slowly to requests for thousands of mostly idle partitions.
 const READ_BACK_PARTITIONS: usize = 32;
 
-const NOT_REQUESTED: LoadError = LoadError::Unexpected { what: "a partition that was not requested" };
+pub(super) const NOT_REQUESTED: LoadError =
+    LoadError::Unexpected { what: "a partition that was not requested" };
 
 #[derive(Debug)]
 struct InFlight {
@@ -297,7 +298,7 @@ fn find(
     Ok(requested[index])
 }
 
-fn failure(code: ErrorCode, tally: &mut RunCounters) -> LoadError {
+pub(super) fn failure(code: ErrorCode, tally: &mut RunCounters) -> LoadError {
     tally.refused(code, 1);
     LoadError::Fetch { code }
 }

@@ -12,6 +12,7 @@ use crate::load::client::{Client, ClientError};
 use crate::load::coordinator::CoordinatorKey;
 use crate::load::plan::GroupProtocol;
 use crate::load::run::RunContext;
+use crate::load::share;
 
 /// How long to retry while a coordinator is unavailable.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -22,7 +23,6 @@ const LEAVE_EPOCH: i32 = -1;
 /// Blocks, and stops at the first failure so that an unreachable cluster costs only one timeout.
 pub(in crate::load) fn leave_and_delete(
     mut members: Vec<&MemberIdentity>,
-    protocol: GroupProtocol,
     run: &RunContext,
 ) -> Result<(), ClientError> {
     members.retain(|member| !member.member_id.is_empty());
@@ -37,7 +37,11 @@ pub(in crate::load) fn leave_and_delete(
         key.retry(RETRY_TIMEOUT, || {
             let mut client = key.connect(&run.leaders.addresses(), &run.plan.access)?;
             for member in members {
-                check("leave", leave(&mut client, member, protocol)?)?;
+                let code = match run.plan.membership {
+                    Some(membership) => leave(&mut client, member, membership.protocol)?,
+                    None => share::leave(&mut client, member)?,
+                };
+                check("leave", code)?;
             }
             let request = delete_groups::Request { groups_names: vec![group] };
             let response: delete_groups::Response<'_> = client.call(&request)?;

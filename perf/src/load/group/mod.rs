@@ -8,6 +8,7 @@
 //! | `protocol` | Joining and heartbeats, classic and KIP-848 |
 //! | `positions` | A consumer's partitions and fetch offsets |
 //! | `member` | Applies assignments and commits offsets without blocking |
+//! | `share_member` | Creates share groups, and sends their heartbeats without blocking |
 //! | `stats` | Commit latency, lag and rebalance pauses |
 //! | `cleanup` | Leaves and deletes groups after the run |
 
@@ -19,6 +20,7 @@ pub(super) mod positions;
 mod protocol;
 pub mod range_assignor;
 pub mod requests;
+pub(super) mod share_member;
 mod stats;
 
 pub use cleanup::leave;

@@ -1,6 +1,7 @@
-//! Offset commits, lag and rebalances of consumer groups.
+//! Offset commits, lag and rebalances of consumer groups, and deliveries of share groups.
 
 use super::table::{latencies, text};
+use crate::report::groups::share_sentence;
 use crate::report::json::RunReport;
 
 /// Empty unless consumers joined groups.
@@ -15,5 +16,15 @@ pub(super) fn consumer_groups(document: &RunReport) -> String {
         text(&groups.sentence()),
         latencies(rows),
         lag.unwrap_or_default(),
+    )
+}
+
+/// Empty without share groups.
+pub(super) fn share_groups(document: &RunReport) -> String {
+    let Some(stats) = &document.share_groups else { return String::new() };
+    format!(
+        "<section>\n<h2>Share groups</h2>\n<p class=\"lead\">{}</p>\n<p class=\"lead below\">These counts cover \
+         the whole run. Each share group must accept every record, in any order.</p>\n</section>\n",
+        text(&share_sentence(stats)),
     )
 }

@@ -63,6 +63,9 @@ fn consumers(document: &RunReport) -> String {
         Some(_) => {
             format!("{} of {consumers}", units::counted(document.load.groups.into(), "committing group"))
         }
+        None if document.share_groups.is_some() => {
+            format!("{} of {consumers}", units::counted(document.load.groups.into(), "share group"))
+        }
         None => consumers,
     }
 }
@@ -172,12 +175,13 @@ fn check_sentence(document: &RunReport) -> String {
     let count = |key: &str, value: u64| figure(&format!("check.{key}"), value, &units::grouped(value));
     match check.verdict {
         CheckVerdict::Passed => format!(
-            "{} passed: {} records sent, {} acknowledged, {} read back in order and unchanged{}; \
+            "{} passed: {} records sent, {} acknowledged, {} {}{}; \
              {} lost, {} duplicate, {} reordered, {} corrupt.",
             term("Data check", "Data check"),
             count("sent", check.sent),
             count("acked", check.acked),
             count("read", check.found.read),
+            document.verified_property(),
             repeated_reads_note(document),
             count("lost", check.found.lost),
             count("duplicate", check.found.duplicate),

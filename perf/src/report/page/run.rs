@@ -92,6 +92,7 @@ pub(super) fn page(run: &Run) -> String {
             percentiles(latency, document),
             transactions::transactions(document),
             groups::consumer_groups(document),
+            groups::share_groups(document),
             cluster::cluster(document),
             remote::remote(document),
             timelines(&intervals, document),

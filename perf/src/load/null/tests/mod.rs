@@ -115,6 +115,7 @@ fn plan(broker: &NullBroker) -> Plan {
         payload_pool: 1,
         request_bytes: None,
         membership: None,
+        queue: None,
         threads: 1,
         cpus: Vec::new(),
         worker: None,

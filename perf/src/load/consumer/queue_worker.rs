@@ -1,0 +1,98 @@
+//! The simulated application of a share consumer. It processes one record at a time, and uses no CPU to do so.
+
+use engine::record::Record;
+use uuid::Uuid;
+use wire::share_fetch::PartitionData;
+
+use crate::load::check::{Acceptance, QueueId, ReaderGroup, SequenceSet};
+use crate::load::interval::{Counts, LatencyKind};
+use crate::load::plan::QueueSettings;
+use crate::load::run::{RunContext, RunCounters};
+use crate::load::share::{AcknowledgeType, Acknowledgements, CorruptBatch, for_each_acquired};
+
+/// Accepted records of one partition that await the broker's confirmation.
+#[derive(Debug)]
+pub(super) struct AcceptedRecords {
+    flat: usize,
+    queue: QueueId,
+    offsets: SequenceSet,
+}
+
+impl AcceptedRecords {
+    pub(super) fn start_below(&self, ends: &[i64]) -> bool {
+        (self.offsets.start() as i64) < ends[self.flat]
+    }
+
+    pub(super) fn settle(self, acceptance: Acceptance, tally: &mut RunCounters) {
+        tally.checker.accept(self.queue, &self.offsets, acceptance);
+        match acceptance {
+            Acceptance::Confirmed => tally.share_stats.accepted += self.offsets.count(),
+            Acceptance::Unknown | Acceptance::Refused => {
+                tally.share_stats.unconfirmed += self.offsets.count()
+            }
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct QueueWorker {
+    group: ReaderGroup,
+    settings: QueueSettings,
+    /// When it will have processed all records that it has received.
+    free_ns: u64,
+    /// Grows by the release fraction with each first delivery, and a release costs 1.
+    release_credit: f64,
+}
+
+impl QueueWorker {
+    pub(super) fn new(group: ReaderGroup, settings: QueueSettings) -> QueueWorker {
+        QueueWorker { group, settings, free_ns: 0, release_credit: 0.0 }
+    }
+
+    pub(super) fn free_ns(&self) -> u64 {
+        self.free_ns
+    }
+
+    /// Checks, measures and acknowledges the records of a partition with the flat index `flat`.
+    pub(super) fn process(
+        &mut self,
+        (topic_id, flat): (Uuid, usize),
+        data: &PartitionData<'_>,
+        received_ns: u64,
+        acknowledgements: &mut Acknowledgements,
+        run: &RunContext,
+        tally: &mut RunCounters,
+    ) -> AcceptedRecords {
+        let queue = tally.checker.queue(self.group, flat);
+        let (mut offsets, mut counts) = (SequenceSet::default(), Counts::default());
+        let process = |record: &Record<'_>, delivery_count| {
+            let (offset, value) = (record.offset.0 as u64, record.value.unwrap_or_default());
+            let began_ns = self.free_ns.max(received_ns);
+            self.free_ns = began_ns + self.settings.processing_time.as_nanos() as u64;
+            let stamp = tally.checker.deliver(queue, offset, value);
+            tally.share_stats.count_delivery(delivery_count);
+            if delivery_count == 1 && self.take_release() {
+                tally.share_stats.released += 1;
+                return Ok(AcknowledgeType::Release);
+            }
+            if let Some(planned_ns) = stamp.map(|stamp| run.local_ns(stamp.planned_ns)) {
+                tally.recorder.latency(LatencyKind::EndToEnd, planned_ns, planned_ns, began_ns);
+            }
+            counts.records_out += 1;
+            counts.bytes_out += (value.len() + record.key.map_or(0, <[u8]>::len)) as u64;
+            offsets.insert(offset..offset.saturating_add(1));
+            Ok(AcknowledgeType::Accept)
+        };
+        if let Err(CorruptBatch) = for_each_acquired(topic_id, data, acknowledgements, process) {
+            tally.checker.corrupt_delivery(queue);
+        }
+        tally.recorder.count(received_ns, counts);
+        AcceptedRecords { flat, queue, offsets }
+    }
+
+    fn take_release(&mut self) -> bool {
+        let credit = self.release_credit + self.settings.release_fraction;
+        self.release_credit = credit.fract();
+        credit >= 1.0
+    }
+}
