@@ -179,6 +179,7 @@ pub(crate) fn from_group_error(error: GroupError) -> ErrorCode {
         GroupError::UnsupportedAssignor => ErrorCode::UnsupportedAssignor,
         GroupError::UnsupportedVersion => ErrorCode::UnsupportedVersion,
         GroupError::InvalidRegularExpression => ErrorCode::InvalidRegularExpression,
+        GroupError::StreamsInvalidTopology => ErrorCode::StreamsInvalidTopology,
         GroupError::NotCoordinator => ErrorCode::NotCoordinator,
         GroupError::UnknownServerError => ErrorCode::UnknownServerError,
         GroupError::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
