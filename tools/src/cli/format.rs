@@ -17,6 +17,8 @@ pub(super) struct ConsumedRecord<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) record: &'a Record<'a>,
+    /// Known only in a share group.
+    pub(super) delivery_count: Option<i16>,
 }
 
 /// How bytes are written.
@@ -54,6 +56,7 @@ pub(super) enum TemplatePart {
     Value(ByteEncoding),
     ValueBytes,
     Headers,
+    DeliveryCount,
 }
 
 /// A parsed format.
@@ -100,6 +103,7 @@ impl FromStr for Format {
                     Some('v' | 's') => Ok(TemplatePart::Value(coding(&mut chars))),
                     Some('V' | 'S') => Ok(TemplatePart::ValueBytes),
                     Some('h') => Ok(TemplatePart::Headers),
+                    Some('D') => Ok(TemplatePart::DeliveryCount),
                     Some(verb) => return Err(format!("unknown placeholder %{verb}; see --help")),
                     None => return Err("trailing %: use %% for a literal percent sign".to_owned()),
                 },
@@ -153,6 +157,7 @@ impl Format {
                 TemplatePart::KeyBytes => write!(out, "{}", size(record.key))?,
                 TemplatePart::Value(coding) => coding.write(record.value.unwrap_or_default(), out)?,
                 TemplatePart::ValueBytes => write!(out, "{}", size(record.value))?,
+                TemplatePart::DeliveryCount => write!(out, "{}", envelope.delivery_count.unwrap_or(-1))?,
                 TemplatePart::Headers => {
                     for (i, header) in record.headers.enumerate() {
                         out.write_all(if i > 0 { b"," } else { b"" })?;
@@ -185,6 +190,7 @@ impl ConsumedRecord<'_> {
         object.insert("partition".to_string(), self.partition.into());
         object.insert("offset".to_string(), self.record.offset.0.into());
         object.insert("timestamp".to_string(), self.record.timestamp.into());
+        object.extend(self.delivery_count.map(|count| ("delivery_count".to_string(), count.into())));
         insert(&mut object, "key", self.record.key);
         insert(&mut object, "value", self.record.value);
         let header = |h: engine::record::Header<'_>| {
@@ -215,7 +221,8 @@ mod tests {
         let records = payload(&batch, 1_000).expect("plain");
         let record = Records::of(BatchHeader::peek(&batch).expect("a header"), &records).next();
         let record = record.expect("one").expect("sound");
-        let envelope = ConsumedRecord { topic: "orders", partition: 3, record: &record };
+        let envelope =
+            ConsumedRecord { topic: "orders", partition: 3, record: &record, delivery_count: None };
         let mut out = Vec::new();
         match format {
             Some(format) => format.parse::<Format>().expect("a format").write(&envelope, &mut out),

@@ -6,12 +6,15 @@
 //! | `start_offset` | Parses `--offset` and resolves it for each partition |
 //! | `reader` | Fetches and prints records |
 //! | `member` | Classic group protocol: join, heartbeat, commit and leave |
+//! | `share`, `share_offsets` | Share groups: fetch and acknowledge, and the start offsets |
 //!
 //! An offset is committed only after its records have been flushed to standard output. Partitions and matching topics
 //! that are created later are consumed from their log start offset.
 
 mod member;
 mod reader;
+mod share;
+mod share_offsets;
 mod start_offset;
 mod topics;
 
@@ -22,6 +25,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use perf::load::group::assignment::AssignedPartitions;
+use perf::load::share::AcknowledgeType;
 
 use self::member::Member;
 use self::reader::{Cursor, Reader};
@@ -52,9 +56,19 @@ pub struct ConsumeArgs {
     /// Join this consumer group and commit the offsets of printed records
     #[arg(long, short, conflicts_with = "partition")]
     group: Option<String>,
+    /// Join --group as a share group (a queue), and accept each record after printing it
+    #[arg(long, requires = "group", conflicts_with = "partition")]
+    share: bool,
+    /// With --share: release printed records, so that they are delivered again up to the delivery limit
+    #[arg(long, requires = "share", conflicts_with_all = ["reject", "partition"])]
+    release: bool,
+    /// With --share: reject printed records, which sends them to the group's dead-letter topic if it has one
+    #[arg(long, requires = "share", conflicts_with = "partition")]
+    reject: bool,
     /// Start position in each partition: start, end, an offset, +N from the start, -N from the end, @TIME or @-1h. An
     /// out-of-range offset is clamped. With --group, only start and end are allowed, and apply to partitions without a
-    /// committed offset
+    /// committed offset. With --share, any position applies to partitions without a start offset, unless the group sets
+    /// share.auto.offset.reset
     #[arg(long, short, default_value = "start", allow_hyphen_values = true)]
     offset: StartOffset,
     // Kafka's tool must be told what is the default here.
@@ -66,12 +80,12 @@ pub struct ConsumeArgs {
     /// Transaction isolation level
     #[arg(long, value_enum, ignore_case = true, default_value = "uncommitted")]
     isolation_level: Isolation,
-    /// Stop at the end of the topic
+    /// Stop at the end of the topic; with --share, when the group has finished the existing records
     #[arg(long, short)]
     exit: bool,
     /// Output format: json (one object per line), hex, base64, or a template. Placeholders: %t topic, %p partition, %o
-    /// offset, %T timestamp, %k key, %v value, %h headers, %K key size, %V value size, %v{hex}, %v{base64}. Escapes: \n
-    /// \t \xNN
+    /// offset, %T timestamp, %k key, %v value, %h headers, %K key size, %V value size, %D delivery count (with --share),
+    /// %v{hex}, %v{base64}. Escapes: \n \t \xNN
     #[arg(long, short, default_value = "%v\\n", conflicts_with = "json")]
     format: Format,
     /// Shorthand for --format json
@@ -98,6 +112,14 @@ impl Isolation {
 }
 
 impl ConsumeArgs {
+    fn acknowledge_type(&self) -> AcknowledgeType {
+        match (self.release, self.reject) {
+            (true, _) => AcknowledgeType::Release,
+            (_, true) => AcknowledgeType::Reject,
+            _ => AcknowledgeType::Accept,
+        }
+    }
+
     /// The topics, however they were given.
     fn topics(&self) -> &[Pattern] {
         if self.topic.is_empty() { &self.bare } else { &self.topic }
@@ -112,6 +134,11 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// Runs the command; returns its exit code.
 pub fn run(args: &ConsumeArgs) -> anyhow::Result<u8> {
+    if args.share && args.isolation_level == Isolation::Committed {
+        let advice = "the isolation level of a share group is a group setting; run \
+                      `ringlog config set group/ID share.isolation.level=read_committed`";
+        return Err(UsageError::new(advice).into());
+    }
     if let StartOffset::Time(moment) = args.offset {
         moment.tell_if_unlikely();
     }
@@ -119,6 +146,7 @@ pub fn run(args: &ConsumeArgs) -> anyhow::Result<u8> {
     cluster.isolation_level = args.isolation_level.code();
     let result = match &args.group {
         None => alone(&mut cluster, args),
+        Some(group) if args.share => share::run(&mut cluster, args, group),
         Some(group) => in_group(&mut cluster, args, group),
     };
     match result {

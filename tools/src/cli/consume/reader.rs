@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, StdoutLock, Write};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use engine::record::{BatchHeader, EndMarker, HEADER_BYTES, Record, Records, payload};
+use engine::record::{BatchHeader, EndMarker, HEADER_BYTES, Records, payload};
 use perf::load::client::ClientError;
 use wire::list_offsets::EARLIEST;
 use wire::{ErrorCode, List, fetch};
@@ -13,13 +13,13 @@ use wire::{ErrorCode, List, fetch};
 use super::topics::{InitialPartitions, look};
 use super::{ConsumeArgs, PATIENCE};
 use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused};
-use crate::cli::format::ConsumedRecord;
+use crate::cli::format::{ConsumedRecord, Format};
 
 /// How long a broker may hold a fetch that has nothing to bring.
-const FETCH_WAIT_MS: i32 = 500;
+pub(super) const FETCH_WAIT_MS: i32 = 500;
 
 /// The most that one fetch brings.
-const FETCH_BYTES: i32 = 4 << 20;
+pub(super) const FETCH_BYTES: i32 = 4 << 20;
 
 /// The most that one compressed batch may inflate to.
 const INFLATED_BYTES_MAX: usize = 512 << 20;
@@ -193,9 +193,15 @@ impl<'a> Reader<'a> {
             }
             error => error.is_connection(),
         };
-        if !error.chain().any(|cause| cause.downcast_ref().is_some_and(passes)) {
-            return false;
-        }
+        error.chain().any(|cause| cause.downcast_ref().is_some_and(passes)) && self.tolerates_outage(error)
+    }
+
+    pub(super) fn clear_outage(&mut self) {
+        self.away_since = None;
+    }
+
+    /// Reports the first error of an outage, and returns whether to keep retrying.
+    pub(super) fn tolerates_outage(&mut self, error: &anyhow::Error) -> bool {
         if self.away_since.is_none() {
             eprintln!("{}; retrying", crate::cli::exit::sentence(error));
         }
@@ -346,6 +352,7 @@ impl<'a> Reader<'a> {
         mut bytes: &[u8],
         mut aborted: AbortedTransactionFilter,
     ) -> anyhow::Result<()> {
+        let (topic, partition) = self.cursors[at].place.clone();
         while let Some((header, total)) = BatchHeader::peek(bytes).and_then(|h| Some((h, h.total_bytes()?))) {
             if total > bytes.len() {
                 break;
@@ -358,11 +365,14 @@ impl<'a> Reader<'a> {
                     if record.offset.0 < self.cursors[at].next {
                         continue;
                     }
-                    if self.left == 0 {
+                    if !self.print(&ConsumedRecord {
+                        topic: &topic,
+                        partition,
+                        record: &record,
+                        delivery_count: None,
+                    })? {
                         return Ok(());
                     }
-                    self.left -= 1;
-                    self.print(at, &record)?;
                     self.cursors[at].next = record.offset.0 + 1;
                 }
             }
@@ -373,13 +383,22 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn print(&mut self, at: usize, record: &Record<'_>) -> io::Result<()> {
-        let (topic, partition) = &self.cursors[at].place;
-        let envelope = ConsumedRecord { topic, partition: *partition, record };
-        if self.args.json {
-            envelope.json(&mut self.out)
-        } else {
-            self.args.format.write(&envelope, &mut self.out)
+    /// Returns false, and prints nothing, once `--count` is reached.
+    pub(super) fn print(&mut self, record: &ConsumedRecord<'_>) -> io::Result<bool> {
+        if self.left == 0 {
+            return Ok(false);
         }
+        self.left -= 1;
+        let format = if self.args.json { &Format::Json } else { &self.args.format };
+        format.write(record, &mut self.out).map(|()| true)
+    }
+
+    /// The number of records that `--count` still allows.
+    pub(super) fn remaining(&self) -> u64 {
+        self.left
+    }
+
+    pub(super) fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
     }
 }

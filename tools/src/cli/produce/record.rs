@@ -65,6 +65,8 @@ struct JsonRecord {
     _topic: Option<String>,
     #[serde(rename = "offset")]
     _offset: Option<i64>,
+    #[serde(rename = "delivery_count")]
+    _delivery_count: Option<i16>,
     partition: Option<i32>,
     timestamp: Option<i64>,
     #[serde(default)]
@@ -283,7 +285,7 @@ mod tests {
 
     #[test]
     fn an_object_brings_all_that_a_record_has() {
-        let line = br#"{"topic":"other","partition":3,"offset":17,"timestamp":1700,"key":"k","value":null,
+        let line = br#"{"topic":"other","partition":3,"offset":17,"delivery_count":2,"timestamp":1700,"key":"k","value":null,
             "headers":[{"key":"h","value":"1"},{"key":"n","value":null},{"key":"b","value":"?","value_base64":"/w=="}]}"#;
         let record = read("-f json", line).expect("a record").expect("one");
         assert_eq!((record.partition, record.timestamp), (Some(3), 1_700));

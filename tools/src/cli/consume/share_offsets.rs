@@ -1,0 +1,54 @@
+//! Where a share group starts, and whether it has reached the end.
+
+use perf::load::client::ClientError;
+use perf::load::share::offsets::{GroupProgress, progress, progress_request, set_start_offsets};
+use wire::ErrorCode;
+use wire::describe_configs::{RESOURCE_GROUP, SOURCE_GROUP};
+
+use super::reader::Reader;
+use super::start_offset::{StartOffset, place};
+use crate::cli::cluster::{Cluster, refused};
+use crate::cli::config::settings::{Resource, settings};
+
+pub(super) fn group_progress(cluster: &mut Cluster, group: &str) -> Result<GroupProgress, ClientError> {
+    let coordinator = cluster.coordinator(group)?;
+    progress(&cluster.node(coordinator)?.call(&progress_request(group))?)
+        .map_err(|code| refused(format!("describe the offsets of share group {group}"), code, None))
+}
+
+/// Applies `--offset` to the partitions that the group has never read, unless the group has its own policy.
+pub(super) fn initialize(
+    cluster: &mut Cluster,
+    reader: &Reader<'_>,
+    group: &str,
+    begin: StartOffset,
+) -> Result<(), ClientError> {
+    let known = group_progress(cluster, group)?;
+    let new: Vec<_> =
+        reader.places().into_iter().filter(|partition| !known.contains_key(partition)).collect();
+    if new.is_empty() || has_reset_policy(cluster, group)? {
+        return Ok(());
+    }
+    let cursors = place(cluster, &reader.topics, new, begin)?;
+    let offsets = cursors.iter().map(|cursor| (cursor.place.0.as_str(), cursor.place.1, cursor.next));
+    let coordinator = cluster.coordinator(group)?;
+    match set_start_offsets(cluster.node(coordinator)?, group, offsets) {
+        Err(ClientError::Refused { code: ErrorCode::NonEmptyGroup, .. }) => {
+            eprintln!(
+                "share group {group} has other members, so partitions without a start offset begin at the end"
+            );
+            Ok(())
+        }
+        result => result,
+    }
+}
+
+fn has_reset_policy(cluster: &mut Cluster, group: &str) -> Result<bool, ClientError> {
+    let resource = Resource { kind: RESOURCE_GROUP, name: group.to_owned() };
+    match settings(cluster, &[resource], Some(&["share.auto.offset.reset".to_owned()]), false) {
+        Ok(found) => Ok(found.iter().flat_map(|(_, all)| all).any(|setting| setting.source == SOURCE_GROUP)),
+        // A consumer's ACLs do not include DescribeConfigs.
+        Err(ClientError::Refused { code: ErrorCode::GroupAuthorizationFailed, .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
