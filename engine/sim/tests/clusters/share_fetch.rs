@@ -276,6 +276,8 @@ fn state_survives_the_deletion_of_its_leader_epoch() {
         assert_eq!(a.fetch(&cluster, &[]).deliveries(), deliveries(&[(first..=last, 1)]));
         assert_eq!(a.acknowledge(&cluster, &[ack(first..=last - 5, ACCEPT)]), ErrorCode::None);
     }
+    let (shard, key) = replica(&cluster, 0, TOPIC);
+    assert!(shard.bounds(key).expect("a replica").leader_epoch.0 >= 3, "each restart must start an epoch");
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn listed<'a>(request: &'a Request<'_>) -> impl Iterator<Item = (PartitionKey, &
 }
 
 async fn start<R: Runtime>(call: &mut ApiCall<'_, R>, request: &Request<'_>) -> Result<(), ApiError> {
-    let member = check_member(call, request.group_id, request.member_id)?;
+    let member = check_member(&call.permit(), request.group_id, request.member_id)?;
     if request.share_session_epoch == INITIAL_EPOCH {
         return Err((
             ErrorCode::InvalidShareSessionEpoch,

@@ -97,7 +97,7 @@ fn validate(request: &Request<'_>) -> Result<(), ApiError> {
 }
 
 async fn start<R: Runtime>(call: &mut ApiCall<'_, R>, request: &Request<'_>) -> Result<(), ApiError> {
-    let member = check_member(call, request.group_id, request.member_id)?;
+    let member = check_member(&call.permit(), request.group_id, request.member_id)?;
     validate(request)?;
     let share = ShareRequest::begin(call, member, request.share_session_epoch).await?;
     let targets =

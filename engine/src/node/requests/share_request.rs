@@ -57,14 +57,14 @@ pub(super) fn by_topic<T>(partitions: BTreeMap<PartitionKey, T>) -> impl Iterato
 }
 
 /// Validates and authorizes a request's group and member IDs.
-pub(super) fn check_member<'a, R: Runtime>(
-    call: &ApiCall<'_, R>,
+pub(super) fn check_member<'a>(
+    permit: &Permit,
     group: Option<&'a str>,
     member: Option<&'a str>,
 ) -> Result<(&'a str, &'a str), ApiError> {
     let group = group.filter(|id| (1..=GROUP_ID_BYTES_MAX).contains(&id.len()));
     let group = group.ok_or_else(|| invalid_request("The group ID is missing or too long."))?;
-    call.permit().group(Operation::Read, group).map_err(errors::authorization_failure)?;
+    permit.group(Operation::Read, group).map_err(errors::authorization_failure)?;
     let member = member.filter(|id| (1..=SHARE_MEMBER_ID_BYTES_MAX).contains(&id.len()));
     Ok((group, member.ok_or_else(|| invalid_request("The member ID is missing or too long."))?))
 }

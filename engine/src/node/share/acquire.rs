@@ -164,10 +164,10 @@ impl<R: Runtime> ShareLeader<R> {
                 now: self.context.monotonic(),
             };
             let locked = lock_records(partition, &request, budget.batch_size, fetched, config)?;
+            self.context.end_work(work).await;
             if !locked.ranges.is_empty() {
                 return Ok(Some(LockedBatches { is_from_disk: in_memory.is_none(), ..locked }));
             }
-            self.context.end_work(work).await;
         }
         Ok(None)
     }
