@@ -155,7 +155,7 @@ impl<R: Runtime> Core<R> {
         let group_coordinators = CoordinatorRuntime::new(&context, &shard, &replicas, &repair, &no_tasks);
         let groups = Groups::new(&context, &shard, &peers, &group_coordinators);
         let share_state = ShareStateClient::new(&context, &peers, &group_coordinators);
-        let dead_letters = DeadLetterWriter::new(&context, &shard, &peers, &metadata, &replicas);
+        let dead_letters = DeadLetterWriter::new(&context, &shard, &peers, &metadata, &replicas, &repair);
         let share =
             ShareLeader::new(&context, &shard, &purgatory, &replicas, &fetch, &share_state, &dead_letters);
         let markers = MarkerWriter::new(&context, &shard, &peers, &groups);

@@ -10,12 +10,14 @@ use wire::ErrorCode;
 use super::topic::{DeadLetterError, find_or_create};
 use crate::base::{Offset, PartitionKey};
 use crate::config::BATCH_BYTES_MAX;
+use crate::group::partition_of;
 use crate::io::Runtime;
 use crate::node::context::CoreContext;
 use crate::node::errors;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::client::QuorumClient;
+use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
 use crate::node::sync::local_lock::LocalLock;
 use crate::shard::{AppendError, FetchError, Shard};
@@ -37,6 +39,8 @@ pub(in crate::node) struct DeadLetterWriter<R: Runtime> {
     peers: Rc<PeerRpc<R>>,
     metadata: Rc<QuorumClient<R>>,
     replicas: Rc<ReplicaManager<R>>,
+    repair: Rc<ReplicaRepair<R>>,
+    /// Each topic uses one of these, so that a stalled topic cannot hold them all.
     writing: [LocalLock; WRITES_MAX],
     /// Held while original records are in memory, because one batch can be very large once decompressed.
     copying: LocalLock,
@@ -49,6 +53,7 @@ impl<R: Runtime> DeadLetterWriter<R> {
         peers: &Rc<PeerRpc<R>>,
         metadata: &Rc<QuorumClient<R>>,
         replicas: &Rc<ReplicaManager<R>>,
+        repair: &Rc<ReplicaRepair<R>>,
     ) -> Rc<Self> {
         context.register(DeadLetterWriter {
             context: context.clone(),
@@ -56,6 +61,7 @@ impl<R: Runtime> DeadLetterWriter<R> {
             peers: peers.clone(),
             metadata: metadata.clone(),
             replicas: replicas.clone(),
+            repair: repair.clone(),
             writing: Default::default(),
             copying: LocalLock::default(),
         })
@@ -69,10 +75,11 @@ impl<R: Runtime> DeadLetterWriter<R> {
         source: PartitionKey,
         pending: &[DeadLetterRange],
     ) -> Vec<Range<Offset>> {
-        let _writing = self.writing[source.index as usize % WRITES_MAX].lock().await;
         let all: Vec<_> = pending.iter().map(|range| range.offsets.clone()).collect();
         let dead_letter_topic = self.context.catalog().share_config(group).dead_letter_topic;
         let Some(dead_letter_topic) = dead_letter_topic.filter(|_| !all.is_empty()) else { return all };
+        let _writing =
+            self.writing[partition_of(&dead_letter_topic, WRITES_MAX as i32) as usize].lock().await;
         let error = match Box::pin(self.write_batch(group, source, pending, &dead_letter_topic)).await {
             Ok(written) => {
                 self.context.counters.share_dead_letters.add(record_count(&written));
@@ -154,12 +161,18 @@ impl<R: Runtime> DeadLetterWriter<R> {
         let _copying = self.copying.lock().await;
         let (first, mut originals) = (pending[0].offsets.start, Vec::new());
         match self.shard.read(source, first, READ_BYTES, true).await {
-            Ok(fetched) if fetched.bytes == 0 => return Err(FetchError::HighWatermarkUnknown),
+            Ok(fetched) if fetched.next <= first => return Err(FetchError::HighWatermarkUnknown),
+            // Compaction has removed these offsets.
+            Ok(fetched) if fetched.bytes == 0 => keep_below(&mut pending, fetched.next),
             Ok(fetched) => fetched.slices.iter().for_each(|slice| originals.extend_from_slice(slice)),
             Err(FetchError::OutOfRange(bounds)) if first < bounds.log_start => {
                 keep_below(&mut pending, bounds.log_start)
             }
-            Err(FetchError::Quarantined(range)) if first < range.end => keep_below(&mut pending, range.end),
+            Err(FetchError::Quarantined(range))
+                if first < range.end && !self.repair.expects_repair(source, &range) =>
+            {
+                keep_below(&mut pending, range.end)
+            }
             Err(error) => return Err(error),
         }
         let batch =
