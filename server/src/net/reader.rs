@@ -100,7 +100,7 @@ async fn greet(
         Some(certificate) => Some(encryption.who(&certificate, client.peer.ip()).ok_or(CloseReason::Login)?),
     };
     conn.marks.frame_since.set(Some(clock::monotonic()));
-    Ok(Client { identity: known, software: service.software(&session), ..client })
+    Ok(Client { identity: known, ..client })
 }
 
 /// Ends with the input, or where the connection belongs to another core.
@@ -145,7 +145,12 @@ async fn read_frames<S: Service<CoreRuntime>>(
                             return Ok(None);
                         }
                         let (moved, known) = (Some(clock::monotonic()), service.identity(&session));
-                        let client = Client { migrated_at: moved, identity: known, ..conn.client.clone() };
+                        let client = Client {
+                            migrated_at: moved,
+                            identity: known,
+                            software: service.software(&session),
+                            ..conn.client.clone()
+                        };
                         let received = inbox.bytes();
                         if received.len() <= CARRIED_BYTES_MAX
                             && let Ok(socket) = conn.socket.hand_over()
