@@ -10,6 +10,7 @@
 //! | `device`, `bandwidth` | misdirected writes, and the bandwidth cap ([`WriteCap`]) |
 //! | `descriptor`, `in_flight` | tracking of open files and in-flight writes |
 //! | [`node`], [`runtime`] | [`SimNode`]: a complete broker in a world, with Kafka client connections |
+//! | [`share_session`] | the client side of a share session |
 //! | [`start`] | recovers a broker's storage without starting the rest of the broker |
 //! | [`null`] | [`NullDisk`]: discards all data, so that benchmarks measure only the engine |
 //! | [`storage`], `inode` | directory entries and file contents, split into durable and cached state |
@@ -47,6 +48,7 @@ pub mod quorum;
 pub mod random;
 pub mod run;
 pub mod runtime;
+pub mod share_session;
 pub mod sites;
 pub mod start;
 pub mod storage;

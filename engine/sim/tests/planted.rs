@@ -79,6 +79,13 @@ fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
         Bug::MoveWithoutLastPass => &[LogDirs],
         Bug::MoveUnflushedCopy => &[LogDirs, Crashes, Outages],
         Bug::TrustRestartedReplica => &[Rollback],
+        Bug::ConfirmUnstoredAck => &[ShareGroups, Crashes, Outages],
+        Bug::StoreAcquiredAsFinished => &[ShareGroups, Elections, Restarts],
+        Bug::ReleaseForeignLocks | Bug::OmitDeadLetter => &[ShareGroups],
+        Bug::ShareAbortedRecords => &[ShareGroups, Transactions],
+        Bug::KeepTruncatedShareState => &[ShareGroups, UncleanElection],
+        Bug::ReassignRevokingTask | Bug::AcceptZombieCommit => &[StreamsGroups],
+        Bug::ForgetActiveTasks => &[StreamsGroups, Elections, Restarts],
         _ => return None,
     })
 }

@@ -253,6 +253,24 @@ bugs! {
     BackfillWithoutFlush,
     /// A deferred range includes the block that its first batch shares with earlier batches.
     DeferSharedBlock,
+    /// A share acknowledgement is confirmed before it is durable.
+    ConfirmUnstoredAck,
+    /// A share snapshot stores acquired records as finished.
+    StoreAcquiredAsFinished,
+    /// Closing a share session also releases the locks of other members.
+    ReleaseForeignLocks,
+    /// A `read_committed` share group receives aborted records.
+    ShareAbortedRecords,
+    /// A record that reaches the delivery limit gets no dead letter.
+    OmitDeadLetter,
+    /// Share state above the end of a truncated log is kept.
+    KeepTruncatedShareState,
+    /// A streams task is reassigned before its owner has revoked it.
+    ReassignRevokingTask,
+    /// Replay drops the active tasks of streams group members.
+    ForgetActiveTasks,
+    /// A streams group accepts offset commits from any older member epoch.
+    AcceptZombieCommit,
 }
 
 #[cfg(all(feature = "planted", debug_assertions))]

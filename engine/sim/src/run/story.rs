@@ -182,6 +182,16 @@ story! {
     lane_changes,
     /// Shards that crashed after using both lanes.
     two_lane_crashes,
+    /// Records whose acknowledgement a share consumer had confirmed.
+    share_acks,
+    /// Records that a share consumer received with a delivery count above 1.
+    redeliveries,
+    /// Records in a share group's dead-letter topic.
+    dead_letters,
+    /// Tasks that the members of a streams group gave up.
+    tasks_revoked,
+    /// Offset commits that a streams group refused because of their member epoch.
+    commits_fenced,
 }
 
 /// What every mode with partitions must do with the backlog and the lanes, and the number of runs that may take.
@@ -220,7 +230,7 @@ const BY_QUORUM: [&str; 7] =
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
 /// What only clusters do.
-const BY_CLUSTER: [&str; 10] = [
+const BY_CLUSTER: [&str; 15] = [
     "failovers",
     "joined",
     "isolated",
@@ -231,6 +241,11 @@ const BY_CLUSTER: [&str; 10] = [
     "rollbacks",
     "directory_moves",
     "disks_filled",
+    "share_acks",
+    "redeliveries",
+    "dead_letters",
+    "tasks_revoked",
+    "commits_fenced",
 ];
 
 /// What else happens to them.

@@ -15,6 +15,7 @@ use super::features::Feature;
 use super::ledger::Partition;
 use super::plan::{Plan, Topic};
 use super::transactor;
+use crate::node::Connection;
 use crate::random::Random;
 use crate::run::topic::CheckResult;
 
@@ -34,7 +35,7 @@ fn configs(settings: &[String; 2]) -> Vec<create_topics::TopicConfig<'_>> {
     named.map(|(name, value)| config(name, value)).collect()
 }
 
-fn config<'a>(name: &'a str, value: &'a str) -> create_topics::TopicConfig<'a> {
+pub(super) fn config<'a>(name: &'a str, value: &'a str) -> create_topics::TopicConfig<'a> {
     create_topics::TopicConfig { name, value: Some(value) }
 }
 
@@ -94,10 +95,19 @@ pub(super) async fn create_first(
     });
     let others = [plan.ruin.map(|_| lossy), keyed];
     let topics = topics.chain(others.into_iter().flatten()).collect();
+    create(brokers, &mut connection, topics).await
+}
+
+/// Creates topics in a cluster without faults.
+pub(super) async fn create(
+    brokers: &Brokers,
+    connection: &mut Connection,
+    topics: Vec<create_topics::Topic<'_>>,
+) -> CheckResult {
     let request = create_topics::Request { topics, timeout_ms: 30_000, ..Default::default() };
-    let body = brokers.call(&mut connection, 7, &request).await.ok_or("no topic is created")?;
-    let told = create_topics::Response::decode(7, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
-    match told.topics.iter().find(|topic| topic.error_code != ErrorCode::None) {
+    let body = brokers.call(connection, 7, &request).await.ok_or("no topic is created")?;
+    let response = create_topics::Response::decode(7, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
+    match response.topics.iter().find(|topic| topic.error_code != ErrorCode::None) {
         Some(topic) => Err(format!("{} is not created: {:?}", topic.name, topic.error_code)),
         None => Ok(()),
     }

@@ -38,7 +38,7 @@ struct TailPosition {
 
 pub(super) struct Auditor {
     partitions: Vec<Rc<Partition>>,
-    history: Rc<History>,
+    pub(super) history: Rc<History>,
     transactors: Vec<Rc<Transactor>>,
     writers: Vec<Rc<KeyedWriter>>,
     tails: [RefCell<TailPosition>; PARTITIONS as usize],
@@ -86,7 +86,8 @@ impl Auditor {
 
     /// The highest offset for DeleteRecords. A batch that may be retried stays, because a new replica could not deduplicate it.
     pub(super) fn deletable(&self, index: usize) -> i64 {
-        self.history.first_offset(self.writers[index].pending()).unwrap_or(self.tails[index].borrow().next)
+        let pending = self.history.first_offset(self.writers[index].pending());
+        pending.unwrap_or(i64::MAX).min(self.tails[index].borrow().next)
     }
 
     async fn run(self: Rc<Self>, brokers: Rc<Brokers>, mut random: Random) {

@@ -39,6 +39,8 @@ pub(super) struct Brokers {
     pub(super) story: RefCell<Story>,
     /// The broker whose files were corrupted or rolled back, until the cluster has come to rest.
     pub(super) tampered: Cell<Option<usize>>,
+    /// Set once the plan's acts are over. Group members then stop leaving, so that assignments can converge.
+    pub(super) is_healed: Cell<bool>,
     /// Administrators' requests that have not completed.
     pub(super) requests_in_flight: Cell<usize>,
     /// Notified when EndTxn has succeeded. The coordinator is writing the markers at that moment.
@@ -61,6 +63,7 @@ impl Brokers {
             failure: RefCell::default(),
             story: RefCell::default(),
             tampered: Cell::new(None),
+            is_healed: Cell::new(false),
             requests_in_flight: Cell::new(0),
             transaction_ended: Signal::new(),
             is_traced,

@@ -66,9 +66,18 @@ pub enum Feature {
     LogDirs,
     /// Brokers enter and leave maintenance mode
     Maintenance,
+    /// A share group consumes all topics, including one with a short retention
+    ShareGroups,
+    /// A streams group with internal topics and standby tasks, whose members join and leave
+    StreamsGroups,
 }
 
 impl Feature {
+    /// A random stream that only this feature uses.
+    pub(super) fn random(self, seed: u64) -> Random {
+        Random::new(seed ^ ((self as u64) << 56))
+    }
+
     /// Whether a broker can lose acknowledged data to this feature.
     pub(super) fn destroys_data(self) -> bool {
         matches!(self, Feature::Durability | Feature::Corruption | Feature::Rollback)
@@ -116,7 +125,8 @@ impl FeatureOverrides {
             let is_rare = feature.destroys_data() || *feature == Feature::UncleanElection;
             let is_drawn = match feature {
                 // Separate streams keep the runs of the seeds without these features stable.
-                Feature::LogDirs => Random::new(seed ^ ((*feature as u64) << 56)).index(4) == 0,
+                Feature::LogDirs => feature.random(seed).index(4) == 0,
+                Feature::ShareGroups | Feature::StreamsGroups => feature.random(seed).coin(),
                 _ => random.index(if is_rare { 4 } else { 2 }) == 0,
             };
             self.on.contains(feature) || is_drawn && !self.off.contains(feature)

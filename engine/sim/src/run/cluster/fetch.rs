@@ -33,6 +33,8 @@ pub(super) struct FetchPosition {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ConsumedRecord {
     pub(super) offset: i64,
+    pub(super) leader_epoch: i32,
+    pub(super) timestamp: i64,
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
     /// The number in its first header, which identifies tombstones too.
@@ -105,7 +107,7 @@ pub(super) async fn fetch(
     Ok(Ok(range))
 }
 
-fn decode(bytes: &[u8], aborted: &[AbortedTxn], from: i64) -> Result<FetchedRange, String> {
+pub(super) fn decode(bytes: &[u8], aborted: &[AbortedTxn], from: i64) -> Result<FetchedRange, String> {
     let (visible, next) = committed(bytes, aborted)?;
     let mut range = FetchedRange { bytes: bytes.to_vec(), next: next.unwrap_or(from), ..Default::default() };
     for (header, payload) in split_batches(bytes) {
@@ -120,6 +122,8 @@ fn decode(bytes: &[u8], aborted: &[AbortedTxn], from: i64) -> Result<FetchedRang
             let id = record.headers.next().and_then(|header| header.value?.try_into().ok());
             range.records.extend((record.offset.0 >= from).then(|| ConsumedRecord {
                 offset: record.offset.0,
+                leader_epoch: header.leader_epoch().0,
+                timestamp: record.timestamp,
                 key: record.key.map(<[u8]>::to_vec),
                 value: record.value.map(<[u8]>::to_vec),
                 id: id.map(|id| u64::from_be_bytes(id) as usize),
@@ -129,7 +133,7 @@ fn decode(bytes: &[u8], aborted: &[AbortedTxn], from: i64) -> Result<FetchedRang
     Ok(range)
 }
 
-fn split_batches(mut bytes: &[u8]) -> impl Iterator<Item = (&BatchHeader, &[u8])> {
+pub(super) fn split_batches(mut bytes: &[u8]) -> impl Iterator<Item = (&BatchHeader, &[u8])> {
     std::iter::from_fn(move || {
         let header = BatchHeader::peek(bytes)?;
         let (batch, rest) = bytes.split_at_checked(header.total_bytes()?)?;

@@ -20,8 +20,8 @@ pub(super) const MEMBERS: usize = 2;
 const GROUP: &str = "members";
 const TOPIC: &str = "t0";
 const VERSION: i16 = 1;
-const LEAVE_EPOCH: i32 = -1;
-const HEARTBEAT_MS_MAX: u64 = 800;
+pub(super) const LEAVE_EPOCH: i32 = -1;
+pub(super) const HEARTBEAT_MS_MAX: u64 = 800;
 
 #[derive(Clone, Default, Debug)]
 struct Member {
@@ -94,20 +94,27 @@ impl GroupMembers {
     }
 }
 
+/// Finds a group's coordinator, unless it has been deposed. As in Kafka, a deposed coordinator may still respond from
+/// memory, so its responses prove nothing.
+pub(super) async fn current_coordinator(
+    brokers: &Brokers,
+    group: &str,
+    random: &mut Random,
+) -> Option<usize> {
+    let broker = coordinator(brokers, (find_coordinator::KEY_GROUP, group), random).await?;
+    let leader_epochs = |image: Image| -> Option<Vec<_>> {
+        Some(image.topic(OFFSETS_TOPIC)?.partitions.iter().map(|state| state.leader_epoch).collect())
+    };
+    (leader_epochs(brokers.image(broker)?) == leader_epochs(brokers.newest()?)).then_some(broker)
+}
+
 async fn heartbeat(
     brokers: &Brokers,
     number: usize,
     member: &Member,
     random: &mut Random,
 ) -> Option<Vec<u8>> {
-    let broker = coordinator(brokers, (find_coordinator::KEY_GROUP, GROUP), random).await?;
-    let leader_epochs = |image: Image| -> Option<Vec<_>> {
-        Some(image.topic(OFFSETS_TOPIC)?.partitions.iter().map(|state| state.leader_epoch).collect())
-    };
-    // As in Kafka, a deposed coordinator may still respond from memory, so its responses prove nothing.
-    if leader_epochs(brokers.image(broker)?) != leader_epochs(brokers.newest()?) {
-        return None;
-    }
+    let broker = current_coordinator(brokers, GROUP, random).await?;
     let (topic_id, is_full) = (brokers.newest()?.topic(TOPIC)?.id.0, !member.last_heartbeat_succeeded);
     let owned = member.owned.iter().map(|index| TopicPartitions { topic_id, partitions: vec![*index] });
     let member_id = format!("member-{number}");

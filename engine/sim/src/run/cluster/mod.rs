@@ -11,6 +11,8 @@
 //! | `ledger` | the model of a partition's sent and acknowledged batches |
 //! | `producer`, `consumer`, `committer` | clients that produce, fetch and commit offsets |
 //! | `members` | a consumer group |
+//! | `queue` | a share group |
+//! | `streams` | a streams group |
 //! | `transactor`, `keyed_writer` | the keyed topic's transactional and non-transactional producers |
 //! | `auditor` | the keyed topic's consumer |
 //! | `history` | the records that the keyed topic must serve after transactions and compaction |
@@ -46,9 +48,11 @@ mod machines;
 mod members;
 pub mod plan;
 mod producer;
+mod queue;
 mod read_back;
 mod reassigner;
 mod run;
+mod streams;
 mod transactor;
 mod workload;
 

@@ -274,6 +274,14 @@ impl Plan {
             ("transaction.state.log.min.isr", self.internal_in_sync_min.into()),
             ("group.consumer.session.timeout.ms", LONGER_THAN_ANY_RUN_MS),
             ("group.consumer.max.session.timeout.ms", LONGER_THAN_ANY_RUN_MS),
+            ("group.share.session.timeout.ms", LONGER_THAN_ANY_RUN_MS),
+            ("group.share.max.session.timeout.ms", LONGER_THAN_ANY_RUN_MS),
+            ("group.share.min.record.lock.duration.ms", 1_000),
+            ("group.share.max.delivery.count.limit", 25),
+            ("group.streams.session.timeout.ms", LONGER_THAN_ANY_RUN_MS),
+            ("group.streams.max.session.timeout.ms", LONGER_THAN_ANY_RUN_MS),
+            ("group.streams.initial.rebalance.delay.ms", 500),
+            ("group.streams.num.standby.replicas", 1),
             // Releasing the default ballast would free more space than a run can use.
             ("ringlog.disk.ballast.bytes", 16 << 10),
         ];
@@ -286,7 +294,8 @@ impl Plan {
         ];
         let compaction = compaction.into_iter().filter(|_| self.has(Feature::Compaction));
         // Retention removes the segments below a new log start offset, some of them before they are backfilled.
-        let retention = self.has(Feature::Backlog).then_some(("log.retention.check.interval.ms", 500));
+        let retention = (self.has(Feature::Backlog) || self.has(Feature::ShareGroups))
+            .then_some(("log.retention.check.interval.ms", 500));
         settings
             .into_iter()
             .chain(compaction)

@@ -66,6 +66,25 @@ pub(super) async fn read_replicas(
     Ok(logs)
 }
 
+/// Makes one attempt to read the leader's whole log.
+pub(super) async fn read_leader(
+    brokers: &Brokers,
+    partition: &Partition,
+    isolation: IsolationLevel,
+    random: &mut Random,
+) -> Result<FetchedRange, String> {
+    let (key, state) = brokers.partition(partition).ok_or("the topic is gone")?;
+    let broker = state.leader.ok_or("the partition has no leader")?.0 as usize - 1;
+    let ends = brokers.ends(broker, key, &state).ok_or("the leader has no replica")?;
+    let range = FetchedRange { next: ends.log_start.0, ..Default::default() };
+    let mut log = ReplicaLog { broker, isolation, log_start: range.next, range };
+    let code = read_to(brokers, partition, &mut log, ends.log_end.0, random).await?;
+    if log.range.next < ends.log_end.0 {
+        return Err(log.failure(&format!("stuck at offset {} with error {code:?}", log.range.next)));
+    }
+    Ok(log.range)
+}
+
 /// Fetches until `end`, an error or an empty response. Returns the last error code.
 async fn read_to(
     brokers: &Brokers,

@@ -84,8 +84,11 @@ impl Run<'_> {
             let name = format!("t{}", topics.len());
             self.brokers.world.spawn(async move { create_late(&brokers, &name, late, random).await });
         }
-        let owned = plan.clone();
-        self.call(async move |brokers, random| create_first(brokers, &owned, &topics, random.split()).await)?;
+        let (owned, workload) = (plan.clone(), self.workload.clone());
+        self.call(async move |brokers, random| {
+            workload.configure_groups().await?;
+            create_first(brokers, &owned, &topics, random.split()).await
+        })?;
         let (brokers, workload, random) =
             (self.brokers.clone(), self.workload.clone(), self.universe.random(Random::split));
         self.brokers
@@ -124,6 +127,7 @@ impl Run<'_> {
     fn finish(&mut self) -> CheckResult {
         let plan = self.plan;
         self.heal();
+        self.brokers.is_healed.set(true);
         self.until("the cluster did not recover", |run| {
             run.check_requests_completed()?;
             run.check_created(run.workload.partitions())?;

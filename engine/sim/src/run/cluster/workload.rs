@@ -15,7 +15,9 @@ use super::ledger::Partition;
 use super::members::{GroupMembers, MEMBERS};
 use super::plan::{INTERNAL_PARTITIONS, PRODUCERS, Plan};
 use super::producer::Producer;
+use super::queue::ShareGroup;
 use super::read_back::{check_identical, check_ledger, read_replicas};
+use super::streams::StreamsGroup;
 use super::transactor::TOPIC;
 use crate::random::Random;
 use crate::run::topic::CheckResult;
@@ -38,6 +40,8 @@ pub(super) struct Workload {
     probes: Vec<Rc<Producer>>,
     groups: Option<(Rc<Committer>, Rc<GroupMembers>)>,
     auditor: Option<Rc<Auditor>>,
+    share_group: Option<ShareGroup>,
+    streams_group: Option<Rc<StreamsGroup>>,
 }
 
 fn partitions_of(topic: &str, count: i32, in_sync_min: u16) -> Vec<Rc<Partition>> {
@@ -74,15 +78,39 @@ impl Workload {
         let keyed =
             plan.keyed.map_or(Vec::new(), |topic| partitions_of(TOPIC, topic.partitions, topic.in_sync_min));
         let transacts = plan.has(Feature::Transactions);
-        let internal =
-            [(OFFSETS_TOPIC, transacts || plan.has(Feature::Groups)), (TRANSACTIONS_TOPIC, transacts)]
-                .into_iter()
-                .filter(|(_, is_used)| *is_used)
-                .flat_map(|(topic, _)| partitions_of(topic, INTERNAL_PARTITIONS, plan.internal_in_sync_min))
-                .collect();
+        let has_groups = [Feature::Groups, Feature::ShareGroups, Feature::StreamsGroups]
+            .into_iter()
+            .any(|feature| plan.has(feature));
+        let internal = [(OFFSETS_TOPIC, transacts || has_groups), (TRANSACTIONS_TOPIC, transacts)]
+            .into_iter()
+            .filter(|(_, is_used)| *is_used)
+            .flat_map(|(topic, _)| partitions_of(topic, INTERNAL_PARTITIONS, plan.internal_in_sync_min))
+            .collect();
         let groups = plan.has(Feature::Groups).then(Default::default);
         let auditor = plan.keyed.map(|_| Rc::new(Auditor::new(plan, &keyed)));
-        Workload { brokers, plain, keyed, internal, producers, probes, groups, auditor }
+        let share_group = plan.has(Feature::ShareGroups).then(|| {
+            let history = auditor.as_ref().map(|auditor| auditor.history.clone());
+            ShareGroup::new(plan, [&plain[..], &keyed[..]].concat(), history)
+        });
+        let streams_group = plan.has(Feature::StreamsGroups).then(|| Rc::new(StreamsGroup::new(plan)));
+        Workload {
+            brokers,
+            plain,
+            keyed,
+            internal,
+            producers,
+            probes,
+            groups,
+            auditor,
+            share_group,
+            streams_group,
+        }
+    }
+
+    /// Stores the group settings, before the topics are created.
+    pub(super) async fn configure_groups(&self) -> CheckResult {
+        let Some(group) = &self.share_group else { return Ok(()) };
+        group.configure(&self.brokers).await
     }
 
     /// Starts the clients. They run until the simulation ends.
@@ -93,6 +121,8 @@ impl Workload {
         }
         world.spawn(consume(brokers.clone(), self.plain.clone(), random.split()));
         self.auditor.iter().for_each(|auditor| auditor.start(brokers, random));
+        self.share_group.iter().for_each(|group| group.start(brokers));
+        self.streams_group.iter().for_each(|group| group.start(brokers));
         if let Some((committer, members)) = self.groups.clone() {
             for number in 0..MEMBERS {
                 world.spawn(members.clone().run(number, brokers.clone(), random.split()));
@@ -103,7 +133,9 @@ impl Workload {
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = &Rc<Partition>> {
-        self.user_partitions().chain(&self.internal)
+        self.user_partitions()
+            .chain(&self.internal)
+            .chain(self.share_group.iter().flat_map(ShareGroup::own_partitions))
     }
 
     pub(super) fn user_partitions(&self) -> impl Iterator<Item = &Rc<Partition>> {
@@ -145,6 +177,7 @@ impl Workload {
     /// Gives work to one producer and to the clients of the keyed topic.
     pub(super) fn send(&self, producer: usize, batches: u64) {
         self.producers[producer].ask(batches);
+        self.share_group.iter().for_each(|group| group.send(batches));
         self.auditor.iter().for_each(|auditor| auditor.ask());
     }
 
@@ -182,6 +215,7 @@ impl Workload {
     pub(super) fn check_finished(&self) -> CheckResult {
         let behind = self.producers.iter().chain(&self.probes).find_map(|producer| producer.is_behind());
         let behind = behind.or_else(|| self.auditor.as_ref()?.is_behind());
+        let behind = behind.or_else(|| self.streams_group.as_ref()?.is_behind(&self.brokers));
         behind.or_else(|| self.groups.as_ref()?.1.is_behind(&self.brokers)).map_or(Ok(()), Err)
     }
 
@@ -198,6 +232,9 @@ impl Workload {
         }
         if let Some((committer, _)) = &self.groups {
             committer.check(brokers, random.split()).await?;
+        }
+        if let Some(group) = &self.share_group {
+            group.check(brokers).await?;
         }
         for partition in &self.internal {
             read_replicas(brokers, partition, random).await.map_err(|error| partition.told(&error))?;

@@ -1,0 +1,17 @@
+//! A share group (KIP-932) that consumes every user topic, and one more whose retention races with the consumers.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `settings` | the group's settings and topics |
+//! | `model` | the deliveries and acknowledgements of one partition, and their invariants |
+//! | `member` | heartbeats |
+//! | `consumer` | one member's share sessions with one broker |
+//! | `group` | starts the clients, and checks at the end that no record was skipped |
+
+mod consumer;
+mod group;
+mod member;
+mod model;
+mod settings;
+
+pub(super) use group::ShareGroup;

@@ -1,0 +1,94 @@
+//! The share group's settings, and the topics that exist only for it.
+
+use wire::{ErrorCode, Message, Reader, create_topics, incremental_alter_configs as alter};
+
+use crate::random::Random;
+use crate::run::cluster::admin::{config, create};
+use crate::run::cluster::brokers::Brokers;
+use crate::run::cluster::fetch::IsolationLevel;
+use crate::run::topic::CheckResult;
+
+pub(super) const GROUP: &str = "queue";
+pub(super) const DEAD_LETTERS: &str = "dlq.queue";
+
+/// Retention deletes this topic's records about as fast as their locks expire.
+pub(super) const EXPIRING: &str = "expiring";
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ShareSettings {
+    pub(super) lock_ms: i64,
+    pub(super) delivery_limit: i16,
+    pub(super) isolation: IsolationLevel,
+    pub(super) has_dead_letters: bool,
+    copies_dead_letters: bool,
+    locks_max: u32,
+}
+
+impl ShareSettings {
+    pub(super) fn draw(random: &mut Random) -> ShareSettings {
+        ShareSettings {
+            lock_ms: [1_000, 2_500][random.index(2)],
+            // With a low limit, a few lost responses can explain a record that was never received.
+            delivery_limit: [2, 4, 25, 25][random.index(4)],
+            isolation: [IsolationLevel::ReadUncommitted, IsolationLevel::ReadCommitted][random.index(2)],
+            has_dead_letters: random.coin(),
+            copies_dead_letters: random.coin(),
+            locks_max: [100, 2_000][random.index(2)],
+        }
+    }
+
+    /// Creates the topics and stores the settings. A broker that knows a consumed topic therefore knows the settings.
+    pub(super) async fn apply(&self, brokers: &Brokers, replicas: i16, random: &mut Random) -> CheckResult {
+        brokers.trace(|| format!("{self:?}"));
+        let topic = |name, configs| {
+            vec![create_topics::Topic {
+                name,
+                num_partitions: 1,
+                replication_factor: replicas,
+                configs,
+                ..Default::default()
+            }]
+        };
+        let mut connection = brokers.connect(0, random).ok_or("broker 1 is down")?;
+        let configs = vec![config("errors.deadletterqueue.group.enable", "true")];
+        create(brokers, &mut connection, topic(DEAD_LETTERS, configs)).await?;
+        self.alter_group(brokers, random).await?;
+        let configs = vec![config("retention.ms", "700"), config("segment.ms", "300")];
+        create(brokers, &mut connection, topic(EXPIRING, configs)).await
+    }
+
+    async fn alter_group(&self, brokers: &Brokers, random: &mut Random) -> CheckResult {
+        const VERSION: i16 = 1;
+        let isolation = match self.isolation {
+            IsolationLevel::ReadUncommitted => "read_uncommitted",
+            IsolationLevel::ReadCommitted => "read_committed",
+        };
+        let mut values = vec![
+            ("share.auto.offset.reset", "earliest".to_owned()),
+            ("share.isolation.level", isolation.to_owned()),
+            ("share.record.lock.duration.ms", self.lock_ms.to_string()),
+            ("share.delivery.count.limit", self.delivery_limit.to_string()),
+            ("share.partition.max.record.locks", self.locks_max.to_string()),
+            ("errors.deadletterqueue.copy.record.enable", self.copies_dead_letters.to_string()),
+        ];
+        values.extend(
+            self.has_dead_letters.then(|| ("errors.deadletterqueue.topic.name", DEAD_LETTERS.to_owned())),
+        );
+        let configs = values.iter().map(|(name, value)| alter::AlterableConfig {
+            name,
+            config_operation: alter::OPERATION_SET,
+            value: Some(value),
+        });
+        let resource_type = wire::describe_configs::RESOURCE_GROUP;
+        let resource = alter::Resource { resource_type, resource_name: GROUP, configs: configs.collect() };
+        let request = alter::Request { resources: vec![resource], validate_only: false };
+        let body =
+            brokers.request(0, (VERSION, &request), random).await.ok_or("altering the group timed out")?;
+        let response =
+            alter::Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
+        match response.responses.first() {
+            Some(result) if result.error_code == ErrorCode::None => Ok(()),
+            result => Err(format!("the share group's settings were refused: {result:?}")),
+        }
+    }
+}
