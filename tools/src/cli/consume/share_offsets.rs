@@ -48,7 +48,10 @@ fn has_reset_policy(cluster: &mut Cluster, group: &str) -> Result<bool, ClientEr
     match settings(cluster, &[resource], Some(&["share.auto.offset.reset".to_owned()]), false) {
         Ok(found) => Ok(found.iter().flat_map(|(_, all)| all).any(|setting| setting.source == SOURCE_GROUP)),
         // A consumer's ACLs do not include DescribeConfigs.
-        Err(ClientError::Refused { code: ErrorCode::GroupAuthorizationFailed, .. }) => Ok(false),
+        Err(ClientError::Refused { code: ErrorCode::GroupAuthorizationFailed, .. }) => {
+            eprintln!("warning: not authorized to read the settings of group {group}; starting at --offset");
+            Ok(false)
+        }
         Err(error) => Err(error),
     }
 }
