@@ -120,6 +120,10 @@ fn input_partitions<'a>(
     }
     let mut counts = topology.input_partitions(|name| partition_count(image, name).unwrap_or(0));
     for subtopology in topology.subtopologies.values() {
+        // An existing repartition topic keeps its count. The classic protocol may have derived another one, and any
+        // count is correct if the co-partitioned topics and changelogs agree with it.
+        let flexible = subtopology.repartition_sources.iter().filter(|(_, topic)| topic.partitions.is_none());
+        counts.extend(flexible.filter_map(|(name, _)| Some((name.as_str(), partition_count(image, name)?))));
         copartition(subtopology, &mut counts)?;
     }
     Ok(counts)

@@ -79,9 +79,8 @@ impl Topology {
 
     /// The partition counts of source and repartition topics, before co-partitioning.
     ///
-    /// A repartition topic without a fixed count gets the highest count that is known among its writer's inputs.
-    /// Foreign-key joins form cycles, so a writer cannot wait for all its inputs. Kafka Streams numbers subtopologies
-    /// from upstream to downstream, so they are visited in numeric order.
+    /// A repartition topic without a fixed count gets the highest count upstream of it. Foreign-key joins form cycles,
+    /// so subtopologies are visited from the highest count down instead of in topological order.
     pub(super) fn input_partitions(&self, source_partitions: impl Fn(&str) -> i32) -> BTreeMap<&str, i32> {
         let mut counts: BTreeMap<&str, i32> = BTreeMap::new();
         for subtopology in self.subtopologies.values() {
@@ -89,19 +88,16 @@ impl Topology {
             let repartitions = subtopology.repartition_sources.iter();
             counts.extend(repartitions.filter_map(|(name, topic)| Some((name.as_str(), topic.partitions?))));
         }
-        let reader = |topic: &str| self.readers.get(topic).map(|id| (id.len(), id));
-        let mut ready: BTreeSet<_> = counts.keys().filter_map(|topic| reader(topic)).collect();
+        let mut ready: BTreeSet<_> =
+            counts.iter().map(|(topic, count)| (*count, &self.readers[*topic])).collect();
         let mut visited = BTreeSet::new();
-        while let Some((_, id)) = ready.pop_first() {
-            if !visited.insert(id) {
+        while let Some((partitions, writer)) = ready.pop_last() {
+            if !visited.insert(writer) {
                 continue;
             }
-            let writer = &self.subtopologies[id];
-            let partitions = writer.task_count(&counts);
-            for sink in &writer.repartition_sinks {
-                if let Some(next) = reader(sink) {
-                    counts.entry(sink).or_insert(partitions);
-                    ready.insert(next);
+            for sink in &self.subtopologies[writer].repartition_sinks {
+                if let Some(reader) = self.readers.get(sink) {
+                    ready.insert((*counts.entry(sink).or_insert(partitions), reader));
                 }
             }
         }

@@ -51,13 +51,32 @@ fn internal_topics_get_derived_partition_counts_and_gate_the_assignment() {
     assert_eq!(statuses(&response.body), [StreamsStatus::MissingInternalTopics as i8]);
     assert_eq!(describe(&world).group_state, "NotReady");
     topics.extend(response.topics_to_create.iter().map(|topic| (&*topic.name, topic.partitions)));
-    assert_eq!(topics[2..], [("fixed", 3), ("grouped", 2), ("requests", 8), ("responses", 2), ("store", 3)]);
+    assert_eq!(topics[2..], [("fixed", 3), ("grouped", 8), ("requests", 8), ("responses", 2), ("store", 8)]);
 
     let mut world = reload(world, 0);
     world.topics(&topics);
     let reordered = join_request("a", foreign_key_join().into_iter().rev().collect());
     let tasks = send(&mut world, &reordered).unwrap().body.active_tasks.unwrap();
-    assert_eq!(tasks.iter().map(|ids| ids.partitions.len()).collect::<Vec<_>>(), [2, 8, 3]);
+    assert_eq!(tasks.iter().map(|ids| ids.partitions.len()).collect::<Vec<_>>(), [2, 8, 8]);
+}
+
+#[test]
+fn an_existing_repartition_topic_keeps_its_count_unless_it_is_joined() {
+    let mut world = start(with_standbys(0));
+    let request = join_request("a", foreign_key_join());
+    let mismatch = vec![StreamsStatus::IncorrectlyPartitionedTopics as i8];
+    for (responses, expected) in [(8, mismatch), (2, Vec::new())] {
+        world.topics(&[
+            ("left", 2),
+            ("right", 8),
+            ("fixed", 3),
+            ("grouped", 5),
+            ("store", 5),
+            ("requests", 8),
+            ("responses", responses),
+        ]);
+        assert_eq!(statuses(&send(&mut world, &request).unwrap().body), expected);
+    }
 }
 
 #[test]
