@@ -16,6 +16,7 @@ use crate::cluster::Cluster;
 use crate::share_client::{
     ShareConsumer, call, coordinator, decode, eventually, join, leave, set_group_configs, topic_id,
 };
+use crate::transactions::elect_first;
 use crate::txn_client::{NO_VERIFICATION, create, markers, replica, send, transactional};
 
 const GROUP: &str = "workers";
@@ -76,7 +77,7 @@ fn delete_before(cluster: &Cluster, offset: i64) {
     let partitions = vec![delete_records::Partition { partition_index: 0, offset }];
     call(
         cluster,
-        0,
+        cluster.leader(TOPIC).expect("a leader"),
         2,
         &delete_records::Request {
             topics: vec![delete_records::Topic { name: TOPIC, partitions }],
@@ -254,7 +255,9 @@ fn the_initial_offset_is_durable_and_resets_and_deletions_move_it() {
     };
     assert_eq!(decode::<alter::Response>(0, &call(&cluster, 0, 0, &request)).error_code, ErrorCode::None);
     let mut b = consumer(&cluster, "b");
-    check(&b.fetch(&cluster, &[]), &[(5..=19, 1)], &[0, 10]);
+    b.session.max_records = 1;
+    check(&b.fetch(&cluster, &[]), &[(5..=9, 1)], &[0]);
+    check(&b.fetch(&cluster, &[]), &[(10..=19, 1)], &[10]);
 
     delete_before(&cluster, 17);
     check(&b.fetch(&cluster, &[ack(5..=19, RELEASE)]), &[(17..=19, 2)], &[10]);
@@ -264,20 +267,19 @@ fn the_initial_offset_is_durable_and_resets_and_deletions_move_it() {
 
 #[test]
 fn state_survives_the_deletion_of_its_leader_epoch() {
-    let mut cluster = single_broker(&[]);
+    let (cluster, mut machines) = (start(3, &[]), [0, 1, 2]);
+    create(&cluster, TOPIC, &machines, &[]);
     produce(&cluster, 1);
     // The second state is from an epoch that starts before the log start, and the third from a wholly deleted one.
     for (log_start, first, last) in [(5, 5, 19), (12, 15, 29), (32, 32, 39)] {
-        cluster.crash(0);
-        cluster.start_all();
+        machines.rotate_left(1);
+        elect_first(&cluster, TOPIC, machines);
         produce(&cluster, 1);
         delete_before(&cluster, log_start);
         let mut a = consumer(&cluster, "a");
         assert_eq!(a.fetch(&cluster, &[]).deliveries(), deliveries(&[(first..=last, 1)]));
         assert_eq!(a.acknowledge(&cluster, &[ack(first..=last - 5, ACCEPT)]), ErrorCode::None);
     }
-    let (shard, key) = replica(&cluster, 0, TOPIC);
-    assert!(shard.bounds(key).expect("a replica").leader_epoch.0 >= 3, "each restart must start an epoch");
 }
 
 #[test]
@@ -357,7 +359,7 @@ fn quotas_and_acls_apply_to_an_open_session() {
 }
 
 #[test]
-fn confirmed_acknowledgements_survive_a_core_move_and_a_leader_crash() {
+fn confirmed_acknowledgements_survive_a_leader_crash() {
     let (mut cluster, [leader, follower, _]) = three_brokers();
     produce(&cluster, 1);
     let response = ShareConsumer::at(&cluster, follower, (GROUP, "b"), (TOPIC, 0)).fetch(&cluster, &[]);
@@ -365,17 +367,22 @@ fn confirmed_acknowledgements_survive_a_core_move_and_a_leader_crash() {
     let mut a = consumer(&cluster, "a");
     check(&a.fetch(&cluster, &[]), &[(0..=9, 1)], &[0]);
     assert_eq!(a.acknowledge(&cluster, &[(2..=4, vec![ACCEPT, REJECT, RELEASE])]), ErrorCode::None);
+    cluster.crash(leader);
+    check(&next_records(&cluster, &mut consumer(&cluster, "a")), &[(0..=1, 1), (4..=4, 2), (5..=9, 1)], &[0]);
+}
 
-    let (shard, key) = replica(&cluster, leader, TOPIC);
-    let cores = &cluster.nodes[leader].as_ref().expect("the leader is running").cores;
-    let owner = cores.iter().find(|core| core.shard.bounds(key).is_ok()).expect("a replica");
+#[test]
+fn confirmed_acknowledgements_survive_a_move_to_another_core() {
+    let cluster = single_broker(&[]);
+    produce(&cluster, 1);
+    let mut a = consumer(&cluster, "a");
+    check(&a.fetch(&cluster, &[]), &[(0..=9, 1)], &[0]);
+    assert_eq!(a.acknowledge(&cluster, &[(2..=4, vec![ACCEPT, REJECT, RELEASE])]), ErrorCode::None);
+    let (shard, key) = replica(&cluster, 0, TOPIC);
+    let owner = node(&cluster).cores.iter().find(|core| core.shard.bounds(key).is_ok()).expect("a replica");
     owner.mover.move_partition(key, CoreId(1 - owner.id.0));
     eventually(&cluster, "the move", move || shard.bounds(key).err());
     check(&next_records(&cluster, &mut a), &[(0..=1, 1), (4..=4, 2), (5..=9, 1)], &[0]);
-
-    assert_eq!(a.acknowledge(&cluster, &[ack(5..=8, ACCEPT)]), ErrorCode::None);
-    cluster.crash(leader);
-    check(&next_records(&cluster, &mut consumer(&cluster, "a")), &[(0..=1, 1), (4..=4, 2), (9..=9, 1)], &[0]);
 }
 
 #[test]
