@@ -63,7 +63,19 @@ CHECKS = {
     "rules": ["chaos/check_rules.py"],
 }
 SETS = {
-    "change": ("rules", "chaos", "java", "streams", "share-groups", "group-tools", "franz-go", "librdkafka", "kcat", "confluent", "security-brief"),
+    "change": (
+        "rules",
+        "chaos",
+        "java",
+        "streams",
+        "share-groups",
+        "group-tools",
+        "franz-go",
+        "librdkafka",
+        "kcat",
+        "confluent",
+        "security-brief",
+    ),
     # The matrix and `security` hold their parts that have names of their own. `shards` must run alone.
     "all": tuple(name for name in CHECKS if name not in ("java", "streams", "franz-go", "librdkafka", "security-brief", "shards")),
 }
