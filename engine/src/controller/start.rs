@@ -1,13 +1,13 @@
 //! The metadata changes that a broker makes at startup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
 use super::ControllerContext;
 use super::placement::CorePlacement;
 use super::version::upgrade_record;
-use crate::base::{CoreId, LeaderEpoch, PartitionKey};
+use crate::base::{CoreId, LeaderEpoch, PartitionKey, TopicId};
 use crate::config::topic;
 use crate::metadata::{Broker, MetadataRecord, Partition, PartitionState, Topic};
 
@@ -21,6 +21,8 @@ pub struct BrokerStart {
     /// Whether the previous shutdown was unclean. Relaxed topics may have lost unflushed records, so their leader
     /// epochs are bumped to let consumers detect the truncation (KIP-320).
     pub unclean: bool,
+    /// The topics that may have had unflushed records in the previous run, even if they are durable now.
+    pub unflushed: BTreeSet<TopicId>,
 }
 
 /// The records that a broker appends at startup. As needed, they create the cluster, update the broker's registration,
@@ -57,7 +59,7 @@ pub fn start_records(cx: ControllerContext<'_>, start: &BrokerStart) -> Vec<Meta
         }
     }
     for topic in cx.image.topics() {
-        let raise = start.unclean && is_relaxed(cx, topic);
+        let raise = start.unclean && (start.unflushed.contains(&topic.id) || is_relaxed(cx, topic));
         for (key, old) in topic.keyed() {
             let core = moved.get(&key).copied();
             if !raise && core.is_none() {

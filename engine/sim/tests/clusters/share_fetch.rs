@@ -419,3 +419,43 @@ fn records_that_reuse_offsets_after_an_unclean_election_are_delivered() {
     produce(&cluster, 2);
     check(&next_records(&cluster, &mut a), &[(10..=29, 1)], &[10, 20]);
 }
+
+fn start_standalone(cluster: &mut Cluster, settings: &[(&str, &str)]) {
+    let common = [("node.id", "1"), ("offsets.topic.num.partitions", "1")];
+    let mut setup = sim::node::setup(2, &[&common, settings].concat());
+    setup.unclean = true;
+    let world = cluster.universe.machine(0).clone();
+    let started = cluster.universe.run_until(0, async move { SimNode::start(&world, setup).await });
+    cluster.nodes[0] = Some(started.expect("the broker starts"));
+}
+
+/// Cuts the power after a group has accepted unflushed records, restarts with `settings` and checks that the group
+/// receives exactly the new records. Returns whether they reused any offsets.
+fn refill_after_power_loss(seed: u64, settings: &[(&str, &str)]) -> bool {
+    let mut cluster = Cluster::found(seed, 0, 1);
+    start_standalone(&mut cluster, &[]);
+    configure(&cluster, "share.auto.offset.reset", "earliest");
+    create(&cluster, TOPIC, &[0], &[("flush.messages", "1000000")]);
+    let mut a = ShareConsumer::new(&cluster, GROUP, "a", TOPIC);
+    produce(&cluster, 2);
+    check(&next_records(&cluster, &mut a), &[(0..=19, 1)], &[0, 10]);
+    assert_eq!(a.acknowledge(&cluster, &[ack(0..=19, ACCEPT)]), ErrorCode::None);
+    cluster.crash(0);
+    start_standalone(&mut cluster, settings);
+    let kept = cluster.consume(TOPIC).len() as i64;
+    produce(&cluster, 3);
+    let response = next_records(&cluster, &mut consumer(&cluster, "a"));
+    assert_eq!(response.deliveries(), deliveries(&[(kept..=kept + 29, 1)]), "seed {seed}");
+    kept < 20
+}
+
+#[test]
+fn a_standalone_broker_delivers_records_that_reuse_offsets_after_a_power_loss() {
+    assert!((0..20).any(|seed| refill_after_power_loss(seed, &[])), "no run lost records");
+}
+
+#[test]
+fn reused_offsets_are_delivered_if_the_topic_is_made_durable_after_the_power_loss() {
+    let durable = [("log.flush.interval.ms", "0")];
+    assert!((0..20).any(|seed| refill_after_power_loss(seed, &durable)), "no run lost records");
+}

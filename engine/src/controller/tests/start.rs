@@ -8,6 +8,7 @@ fn a_start() -> BrokerStart {
         cluster: Uuid::from_u128(5),
         broker: Broker { rack: None, endpoints: vec![endpoint] },
         unclean: false,
+        unflushed: Default::default(),
     }
 }
 

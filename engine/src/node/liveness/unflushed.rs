@@ -16,7 +16,7 @@ use crate::node::catalog::Catalog;
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 impl<R: Runtime> BrokerLiveness<R> {
-    /// Keeps `meta/unflushed` current. Runs on core 0, once the registration has used the previous contents.
+    /// Keeps `meta/unflushed` current. Runs on core 0, once startup has used the previous contents.
     pub(in crate::node) async fn track_unflushed(self: &Rc<Self>) {
         let mut stored = read_unflushed(&self.disk).await.unwrap_or_default();
         let (mut topics, mut scanned): (_, Option<Rc<Catalog>>) = (stored.clone(), None);

@@ -17,7 +17,7 @@ use crate::io::Disk;
 use crate::metadata::{
     AppendError, Broker, ConfigResource, Image, LAST_MOVE_FILE, METADATA_DIRECTORY, MetadataRecord,
     MoveIntent, OpenError, ProgressFile, QuorumMembership, ReplicaKey, StartHistory, belongs, has_journals,
-    read_last_move,
+    read_last_move, read_unflushed,
 };
 use crate::node::bootstrap::membership::Membership;
 use crate::node::catalog::Catalog;
@@ -102,7 +102,7 @@ pub(super) async fn boot<D: Disk>(
             return Err(OpenError::Missing.into());
         }
         if !has_others {
-            moves = append_start_records(setup, voter).await?;
+            moves = append_start_records(setup, disk, voter).await?;
         }
     }
     let mut image = member.durable_image().clone();
@@ -258,6 +258,7 @@ async fn record_start<D: Disk>(
 /// refuses the moves, the broker can then still start with its previous number of cores.
 async fn append_start_records<D: Disk>(
     setup: &Setup,
+    disk: &D,
     voter: &mut Voter<D>,
 ) -> Result<Vec<MetadataRecord>, BootError> {
     let image = voter.image().clone();
@@ -266,6 +267,7 @@ async fn append_start_records<D: Disk>(
         cluster: setup.cluster,
         broker: Broker { rack: settings.rack.clone(), endpoints: setup.endpoints() },
         unclean: setup.unclean,
+        unflushed: read_unflushed(disk).await.unwrap_or_default(),
     };
     let context = ControllerContext { image: &image, settings: &settings, cores: setup.cores };
     let (moves, records): (Vec<_>, Vec<_>) = start_records(context, &start).into_iter().partition(|record| {

@@ -93,6 +93,7 @@ pub async fn start_cores<R: Runtime, N: Network>(
     if let Some(core) = first.cloned() {
         core.runtime.clone().spawn(async move { core.remove_deleted_topics(&deleted).await });
     }
+    let is_standalone = cluster.is_none();
     if let Some(ClusterArgs { networks, peers, registration }) = cluster {
         assert_eq!(networks.len(), cores.len(), "each core needs an inter-broker listener");
         for ((core, tasks), network) in cores.iter().zip(&mut tasks).zip(networks) {
@@ -113,6 +114,10 @@ pub async fn start_cores<R: Runtime, N: Network>(
         unless(stopped, registered).await?;
     }
     for (core, tasks) in cores.iter().zip(&mut tasks).filter(|(core, _)| core.id == CoreId(0)) {
+        if is_standalone && !setup.read_only {
+            let liveness = core.liveness().clone();
+            tasks.push(core.runtime.start(async move { liveness.track_unflushed().await }));
+        }
         if !setup.read_only && core.node.uses_several_directories(core.catalog().image()) {
             tasks.push(core.runtime.start(core.liveness().clone().watch_log_dirs()));
         }
