@@ -1,11 +1,14 @@
 //! Dead-letter topics of share groups (KIP-1191).
 
+use engine::base::Offset;
+use engine::record::{BatchHeader, TimestampType, crc_matches};
 use sim::share_session::{ACCEPT, REJECT, RELEASE, ack};
 use wire::ErrorCode;
 use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, id};
 use crate::share_client::{ShareConsumer, coordinator, eventually, set_group_configs};
+use crate::txn_client::replica;
 
 const SOURCE: &str = "jobs";
 const TARGET: &str = "dlq.jobs";
@@ -98,4 +101,22 @@ fn a_topic_must_exist_opt_in_and_have_the_prefix() {
     let cores = &cluster.nodes[0].as_ref().expect("the broker is running").cores;
     assert!(cores[0].catalog().topic("dlq.missing").is_none());
     assert_eq!(cores.iter().map(|core| core.counters.share_dead_letters_dropped.get()).sum::<u64>(), 9);
+}
+
+#[test]
+fn dead_letters_have_the_timestamp_type_of_their_topic() {
+    for (name, expected) in
+        [("CreateTime", TimestampType::CreateTime), ("LogAppendTime", TimestampType::LogAppendTime)]
+    {
+        let cluster = start(1, &[("log.message.timestamp.type", name)]);
+        create_on(&cluster, 0, TARGET, "true");
+        let mut consumer = acquire_all(&cluster, "workers", TARGET, "true");
+        assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=0, REJECT)]), ErrorCode::None);
+        assert_eq!(settled_values(&cluster, TARGET), ["a"]);
+        let (shard, key) = replica(&cluster, 0, TARGET);
+        let read = cluster.universe.run_until(0, async move { shard.read(key, Offset::ZERO, 1, true).await });
+        let batch: Vec<u8> = read.expect("a batch").slices.iter().flat_map(|slice| slice.to_vec()).collect();
+        assert!(crc_matches(&batch));
+        assert_eq!(BatchHeader::peek(&batch).expect("a header").attributes().timestamp_type(), expected);
+    }
 }

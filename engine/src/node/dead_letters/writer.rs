@@ -20,6 +20,7 @@ use crate::node::quorum::client::QuorumClient;
 use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
 use crate::node::sync::local_lock::LocalLock;
+use crate::record::{TimestampType, stamp_append_time};
 use crate::shard::{AppendError, FetchError, Shard};
 use crate::share::{DeadLetterBatch, DeadLetterContext, DeadLetterRange};
 
@@ -142,8 +143,11 @@ impl<R: Runtime> DeadLetterWriter<R> {
         } else {
             DeadLetterBatch::build(&context, pending, &[])
         };
-        let batch =
+        let mut batch =
             batch.ok_or(DeadLetterError::Misconfigured("the topic's max.message.bytes is too small"))?;
+        if entry.settings.timestamp_type == TimestampType::LogAppendTime {
+            stamp_append_time(&mut batch.bytes, self.context.now().wall);
+        }
         let target =
             PartitionKey { topic: entry.topic.id, index: source.index % entry.topic.partitions.len() as i32 };
         match self.append(target, batch.bytes.into()).await {
