@@ -16,10 +16,10 @@ const RACK_TAGS: &str = "streams.rack.aware.assignment.tags";
 const RACK_TAGS_MAX: usize = 16;
 
 const fn int(name: &'static str, min: i32, default: &'static str, doc: &'static str) -> Def {
-    Def::new(name, Kind::Int(min, i32::MAX), Some(default), doc)
+    Def::new(name, Kind::Int(min, i32::MAX), Some(default), doc).fixed()
 }
 
-/// The broker settings.
+/// The broker settings. They are static, because a coordinator reads them only when it loads.
 #[rustfmt::skip]
 pub(super) static DEFS: &[Def] = &[
     int("group.streams.heartbeat.interval.ms", 1, "5000", "Default heartbeat interval of streams groups."),
@@ -31,7 +31,7 @@ pub(super) static DEFS: &[Def] = &[
     int("group.streams.min.heartbeat.interval.ms", 1, "5000", "Lowest heartbeat interval that a streams group may set."),
     int("group.streams.min.session.timeout.ms", 1, "45000", "Lowest session timeout that a streams group may set."),
     int("group.streams.num.standby.replicas", 0, "0", "Default number of standby replicas for each stateful task of a streams group."),
-    Def::new("group.streams.rack.aware.assignment.tags", Kind::List(&[]), Some(""), "Default client tags across which a streams group spreads the replicas of a task."),
+    Def::new("group.streams.rack.aware.assignment.tags", Kind::List(&[]), Some(""), "Default client tags across which a streams group spreads the replicas of a task.").fixed(),
     int("group.streams.session.timeout.ms", 1, "45000", "Default session timeout of streams groups."),
 ];
 
@@ -174,6 +174,11 @@ fn rack_tags(list: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn broker_settings_are_static() {
+        assert_eq!(DEFS.iter().find(|def| def.dynamic).map(|def| def.name), None);
+    }
 
     #[test]
     fn new_overrides_are_rejected_and_stored_ones_clamped_outside_the_bounds() {
