@@ -12,9 +12,12 @@ use super::{pending_offsets, stored};
 use crate::base::{Bug, Token, WallMs, planted};
 
 impl Coordinator {
-    /// Everything that is committed: group, topic, partition, offset.
+    /// Lists the committed offsets as group, topic, partition and offset.
+    ///
+    /// A commit that races with the creation of a share group leaves offsets in it. They are omitted, because their
+    /// metrics would have the same labels as the group's start offsets.
     pub fn committed(&self) -> impl Iterator<Item = (&str, &str, i32, i64)> {
-        self.groups.values().flat_map(|group| {
+        self.groups.values().filter(|group| group.share.is_none()).flat_map(|group| {
             let name = group.name.as_str();
             group.offsets.iter().map(move |(key, at)| (name, key.0.as_str(), key.1, at.offset))
         })

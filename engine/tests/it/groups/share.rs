@@ -272,3 +272,13 @@ fn a_full_coordinator_rejects_new_partitions_but_updates_existing_ones() {
     };
     assert_eq!((&results[2_000], &results[2_199], &results[2_200]), (&Ok(None), &Err(Full), &Ok(None)));
 }
+
+#[test]
+fn a_commit_that_races_with_the_first_join_is_not_reported_as_lag() {
+    let mut world = new_world();
+    world.hold();
+    world.ask(heartbeat("a", 0));
+    world.commit(outsider(), 1);
+    world.let_go(Ok(()));
+    assert_eq!((world.group_type(), world.coordinator.committed().count()), (Some("share"), 0));
+}
