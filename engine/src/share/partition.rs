@@ -16,7 +16,7 @@ use wire::ErrorCode;
 
 use super::snapshot::{DeadLetterCause, ShareSnapshot, StoredRange, UNFINISHED_RECORDS_MAX, length};
 use super::spans::{Delivery, LockOwner, RecordState, Spans};
-use crate::base::{Bug, Instant, Offset, planted};
+use crate::base::{Bug, Instant, LeaderEpoch, Offset, planted};
 use crate::config::ShareGroupConfig;
 
 /// What a member reports about a record, with its value on the wire.
@@ -177,6 +177,8 @@ pub struct SharePartition {
     end: Offset,
     log_start: Offset,
     version: u64,
+    /// Passed on from the loaded snapshot to all later ones.
+    earlier_epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
 impl SharePartition {
@@ -188,7 +190,8 @@ impl SharePartition {
             let state = range.dead_letter.map_or(RecordState::Available, RecordState::Archiving);
             unfinished.insert(range.offsets.clone(), Delivery { state, count: range.delivery_count });
         }
-        SharePartition { unfinished, end: snapshot.end, log_start: Offset::ZERO, version: 0 }
+        let earlier_epochs = snapshot.earlier_epochs.clone();
+        SharePartition { unfinished, end: snapshot.end, log_start: Offset::ZERO, version: 0, earlier_epochs }
     }
 
     /// Rises with every change that has to be stored. Taking or renewing a lock is not such a change.
@@ -246,7 +249,8 @@ impl SharePartition {
             }
         }
         let undelivered = unfinished.pop_if(|last| last.offsets.end == self.end && last.delivery_count == 0);
-        ShareSnapshot { unfinished, end: undelivered.map_or(self.end, |range| range.offsets.start) }
+        let end = undelivered.map_or(self.end, |range| range.offsets.start);
+        ShareSnapshot { unfinished, end, earlier_epochs: self.earlier_epochs.clone() }
     }
 
     /// Locks available records of consecutive log batches, and finishes the offsets that have nothing to deliver.

@@ -3,7 +3,7 @@
 //! Every number in the encoding is a zigzag varint:
 //!
 //! ```text
-//! snapshot = range_count range* finished_after
+//! snapshot = range_count range* finished_after (leader_epoch end_offset)*
 //! range    = finished_before length delivery_count state
 //! state    = 0 available | 1 rejected | 2 delivery limit reached
 //! ```
@@ -12,12 +12,18 @@
 
 use std::ops::Range;
 
-use crate::base::{Bug, Offset, planted};
+use crate::base::{Bug, LeaderEpoch, Offset, planted};
 use crate::record::varint;
 
 /// The most unfinished records of a group in a partition. An acquisition may exceed the group's lock limit (at
 /// most 10,000) to complete a batch, but never this one, which keeps a snapshot below 256 KiB.
 pub const UNFINISHED_RECORDS_MAX: usize = 16_384;
+
+/// How many earlier leader epochs a snapshot lists. If an unclean election loses all of them, every record is redelivered.
+const EARLIER_EPOCHS_MAX: usize = 8;
+
+/// Finds a log's latest leader epoch up to the given one, and its end offset.
+type EpochLookup<'a> = &'a dyn Fn(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>;
 
 /// Why a record goes to the dead-letter topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,13 +63,15 @@ pub struct ShareSnapshot {
     /// Ascending, disjoint, non-empty and below `end`.
     pub(super) unfinished: Vec<StoredRange>,
     pub(super) end: Offset,
+    /// Where the epochs before the writer's end in its log, newest first.
+    pub(super) earlier_epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
 impl ShareSnapshot {
     /// The state of a group that has finished exactly the records below `start`. A negative offset counts as 0.
     #[must_use]
     pub fn starting_at(start: Offset) -> ShareSnapshot {
-        ShareSnapshot { unfinished: Vec::new(), end: start.max(Offset::ZERO) }
+        ShareSnapshot { end: start.max(Offset::ZERO), ..ShareSnapshot::default() }
     }
 
     /// The first unfinished offset.
@@ -107,7 +115,7 @@ impl ShareSnapshot {
     /// The heap memory in use.
     #[must_use]
     pub fn heap_bytes(&self) -> usize {
-        size_of_val(self.unfinished.as_slice())
+        size_of_val(self.unfinished.as_slice()) + size_of_val(self.earlier_epochs.as_slice())
     }
 
     /// Discards all state from `end` on, because the log has been truncated there.
@@ -120,6 +128,23 @@ impl ShareSnapshot {
             range.offsets.end = range.offsets.end.min(end);
             !range.offsets.is_empty()
         });
+    }
+
+    /// Records the epochs of the writer's log, for [`Self::truncate_diverged`].
+    pub fn record_epochs(&mut self, writer_epoch: LeaderEpoch, log: EpochLookup<'_>) {
+        let before = |epoch: LeaderEpoch| log(LeaderEpoch(epoch.0 - 1));
+        let epochs = std::iter::successors(before(writer_epoch), |(epoch, _)| before(*epoch));
+        self.earlier_epochs = epochs.take(EARLIER_EPOCHS_MAX).collect();
+    }
+
+    /// Discards the state from where `log` differs from the writer's log. A former leader can have unreplicated records
+    /// of its own epoch at offsets that its successor used for others.
+    pub fn truncate_diverged(&mut self, writer_epoch: LeaderEpoch, log: EpochLookup<'_>) {
+        let mut epochs = std::iter::once((writer_epoch, self.end)).chain(self.earlier_epochs.iter().copied());
+        let common_end = epochs.find_map(|(epoch, end)| {
+            log(epoch).filter(|found| found.0 == epoch).map(|found| found.1.min(end))
+        });
+        self.truncate(common_end.unwrap_or(Offset::ZERO));
     }
 
     /// Appends the encoding to `out`.
@@ -139,12 +164,16 @@ impl ShareSnapshot {
             position = range.offsets.end;
         }
         varint::put(out, self.end.0 - position.0);
+        for (epoch, end) in &self.earlier_epochs {
+            varint::put(out, epoch.0.into());
+            varint::put(out, end.0);
+        }
     }
 
     /// Returns `None` unless `bytes` is exactly one valid snapshot.
     #[must_use]
     pub fn decode(mut bytes: &[u8]) -> Option<ShareSnapshot> {
-        let mut next = || varint::take_i64(&mut bytes).ok().filter(|number| *number >= 0);
+        let mut next = || take_number(&mut bytes);
         let (mut unfinished, mut position, mut records) = (Vec::new(), 0i64, 0);
         for _ in 0..next()? {
             let start = position.checked_add(next()?)?;
@@ -167,6 +196,15 @@ impl ShareSnapshot {
             });
         }
         let end = Offset(position.checked_add(next()?)?);
-        bytes.is_empty().then_some(ShareSnapshot { unfinished, end })
+        let mut earlier_epochs = Vec::new();
+        while !bytes.is_empty() && earlier_epochs.len() < EARLIER_EPOCHS_MAX {
+            let epoch = LeaderEpoch(take_number(&mut bytes)?.try_into().ok()?);
+            earlier_epochs.push((epoch, Offset(take_number(&mut bytes)?)));
+        }
+        bytes.is_empty().then_some(ShareSnapshot { unfinished, end, earlier_epochs })
     }
+}
+
+fn take_number(bytes: &mut &[u8]) -> Option<i64> {
+    varint::take_i64(bytes).ok().filter(|number| *number >= 0)
 }

@@ -420,6 +420,27 @@ fn records_that_reuse_offsets_after_an_unclean_election_are_delivered() {
     check(&next_records(&cluster, &mut a), &[(10..=29, 1)], &[10, 20]);
 }
 
+#[test]
+fn the_unreplicated_records_of_a_former_leader_are_delivered_after_its_unclean_election() {
+    let (mut cluster, [leader, follower, _]) = three_brokers();
+    produce(&cluster, 1);
+    cluster.kill(follower);
+    cluster.send(TOPIC, 0, "unreplicated", 50);
+    assert_eq!(cluster.ends_on(leader, TOPIC).expect("a replica").durable.0, 11);
+    cluster.kill(leader);
+    cluster.start_some(vec![follower]);
+    let mut a = consumer(&cluster, "a");
+    cluster.universe.pass(PAUSE);
+    produce(&cluster, 1);
+    check(&next_records(&cluster, &mut a), &[(0..=19, 1)], &[0, 10]);
+    assert_eq!(a.acknowledge(&cluster, &[ack(0..=19, ACCEPT)]), ErrorCode::None);
+    cluster.kill(follower);
+    cluster.start_some(vec![leader]);
+    let mut a = consumer(&cluster, "a");
+    cluster.universe.pass(PAUSE);
+    check(&next_records(&cluster, &mut a), &[(10..=10, 1)], &[10]);
+}
+
 fn start_standalone(cluster: &mut Cluster, settings: &[(&str, &str)]) {
     let common = [("node.id", "1"), ("offsets.topic.num.partitions", "1")];
     let mut setup = sim::node::setup(2, &[&common, settings].concat());

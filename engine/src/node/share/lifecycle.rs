@@ -11,7 +11,7 @@ use wire::ErrorCode;
 
 use super::partition::LoadedPartition;
 use super::state::ShareLeader;
-use crate::base::{Offset, PartitionKey};
+use crate::base::{LeaderEpoch, Offset, PartitionKey};
 use crate::config::ShareOffsetReset;
 use crate::group::{
     ShareStateError, ShareStateOperation, ShareStateRequest, ShareStateResult, StoredShareState,
@@ -111,7 +111,8 @@ impl<R: Runtime> ShareLeader<R> {
         if !self.is_current(partition) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let snapshot = snapshot.map_err(|error| errors::from_fetch_error(&error))?;
+        let mut snapshot = snapshot.map_err(|error| errors::from_fetch_error(&error))?;
+        snapshot.record_epochs(partition.leader_epoch, &|epoch| self.epoch_end(partition.key, epoch));
         partition.records.replace(SharePartition::load(&snapshot));
         self.context.counters.share_partition_loads.add(1);
         Ok(owner)
@@ -156,7 +157,17 @@ impl<R: Runtime> ShareLeader<R> {
         {
             snapshot.truncate(epoch_end.end);
         }
+        let unclean_epoch =
+            self.context.catalog().image().partition(key).and_then(|state| state.unclean_epoch);
+        if let Some(writer_epoch) = leader_epoch.filter(|epoch| Some(*epoch) < unclean_epoch) {
+            snapshot.truncate_diverged(writer_epoch, &|epoch| self.epoch_end(key, epoch));
+        }
         Ok(snapshot)
+    }
+
+    fn epoch_end(&self, key: PartitionKey, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        let found = self.shard.reader().epoch_end(key, epoch).ok()??;
+        Some((found.epoch, found.end))
     }
 
     /// Applies `share.auto.offset.reset`.

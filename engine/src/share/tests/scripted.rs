@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::base::{Instant, Offset};
+use crate::base::{Instant, LeaderEpoch, Offset};
 use crate::config::ShareGroupConfig;
 use crate::share::AcknowledgeType::{Accept, Reject, Release, Renew};
 use crate::share::{
@@ -165,4 +165,28 @@ fn the_stored_format_is_stable_and_validated() {
         negative[index] = 1;
         assert_eq!(ShareSnapshot::decode(&negative), None);
     }
+}
+
+#[test]
+fn state_is_kept_only_up_to_where_the_logs_diverge() {
+    let lookup = |log: &'static [(i32, i64)]| {
+        move |wanted: LeaderEpoch| {
+            log.iter()
+                .rfind(|(epoch, _)| *epoch <= wanted.0)
+                .map(|&(epoch, end)| (LeaderEpoch(epoch), Offset(end)))
+        }
+    };
+    let (mut written, mut bytes) = (ShareSnapshot::starting_at(Offset(40)), Vec::new());
+    written.record_epochs(LeaderEpoch(5), &lookup(&[(1, 10), (3, 20), (5, 50)]));
+    SharePartition::load(&written).snapshot().encode(&mut bytes);
+    let kept = |log| {
+        let mut snapshot = ShareSnapshot::decode(&bytes).unwrap();
+        snapshot.truncate_diverged(LeaderEpoch(5), &lookup(log));
+        snapshot.start_offset().0
+    };
+    assert_eq!(kept(&[(1, 10), (3, 20), (5, 45)]), 40);
+    assert_eq!(kept(&[(1, 10), (3, 20), (5, 30)]), 30);
+    assert_eq!(kept(&[(1, 10), (3, 25)]), 20);
+    assert_eq!(kept(&[(1, 15), (2, 60)]), 10);
+    assert_eq!(kept(&[(0, 60)]), 0);
 }
