@@ -263,6 +263,10 @@ const TOO_BY_CLUSTER: [&str; 11] = [
     "damages",
 ];
 
+/// Counts that only seeds with a share or streams group raise. A short search may draw none of them.
+const BY_GROUP_TYPES: [&str; 5] =
+    ["share_acks", "redeliveries", "dead_letters", "tasks_revoked", "commits_fenced"];
+
 /// What only happens where producers have transactions.
 const BY_TRANSACTIONS: [&str; 2] = ["transactions", "aborted_named"];
 
@@ -409,7 +413,11 @@ impl Story {
             ["unclean", "rollbacks", "directory_moves", "disks_filled", "deleted", "altered", "damages"]
                 .contains(&name)
         };
-        let least = |name: &str| if is_rare(name) { runs / 8 } else { runs / 2 };
+        let least = |name: &str| match name {
+            name if BY_GROUP_TYPES.contains(&name) => runs / 32,
+            name if is_rare(name) => runs / 8,
+            _ => runs / 2,
+        };
         let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < least(name));
         idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect()
     }
