@@ -247,6 +247,8 @@ fn the_initial_offset_is_durable_and_resets_and_deletions_move_it() {
     produce(&cluster, 1);
     check(&consumer(&cluster, "a").fetch(&cluster, &[]), &[(10..=19, 1)], &[10]);
 
+    // The state from before the reset would deliver this batch next.
+    produce(&cluster, 1);
     leave(&cluster, GROUP, "a");
     let partitions = vec![alter::RequestPartition { partition_index: 0, start_offset: 5 }];
     let request = alter::Request {
@@ -260,7 +262,8 @@ fn the_initial_offset_is_durable_and_resets_and_deletions_move_it() {
     check(&b.fetch(&cluster, &[]), &[(10..=19, 1)], &[10]);
 
     delete_before(&cluster, 17);
-    check(&b.fetch(&cluster, &[ack(5..=19, RELEASE)]), &[(17..=19, 2)], &[10]);
+    assert_eq!(b.acknowledge(&cluster, &[ack(5..=19, RELEASE)]), ErrorCode::None);
+    check(&b.fetch(&cluster, &[]), &[(17..=19, 2)], &[10]);
     cluster.delete(0, TOPIC);
     assert_eq!(b.fetch(&cluster, &[]).first_error(), ErrorCode::UnknownTopicId);
 }
@@ -431,8 +434,9 @@ fn the_unreplicated_records_of_a_former_leader_are_delivered_after_its_unclean_e
     cluster.start_some(vec![follower]);
     let mut a = consumer(&cluster, "a");
     cluster.universe.pass(PAUSE);
+    check(&next_records(&cluster, &mut a), &[(0..=9, 1)], &[0]);
     produce(&cluster, 1);
-    check(&next_records(&cluster, &mut a), &[(0..=19, 1)], &[0, 10]);
+    check(&next_records(&cluster, &mut a), &[(10..=19, 1)], &[10]);
     assert_eq!(a.acknowledge(&cluster, &[ack(0..=19, ACCEPT)]), ErrorCode::None);
     cluster.kill(follower);
     cluster.start_some(vec![leader]);
