@@ -114,12 +114,13 @@ impl ClientTelemetry {
         if push.subscription_id != subscription.id {
             return Err(ErrorCode::UnknownSubscriptionId);
         }
-        self.table(push.received_at).admit(client, push)?;
-        let converted =
-            convert(&push.decompress()?, client, subscription).map_err(|_| ErrorCode::InvalidRecord)?;
         if subscription.metrics.is_empty() {
             return Ok(());
         }
+        self.table(push.received_at).admit(client, push)?;
+        let converted = push.decompress().and_then(|payload| {
+            convert(&payload, client, subscription).map_err(|_| ErrorCode::InvalidRecord)
+        });
         let mut table = self.table(push.received_at);
         // Other pushes may have completed during the conversion.
         table.admit(client, push)?;
@@ -131,7 +132,12 @@ impl ClientTelemetry {
     #[must_use]
     pub fn snapshot(&self, now: Instant) -> TelemetrySnapshot {
         let table = self.table(now);
-        let instances = table.latest.values().map(|push| push.series.clone()).collect();
+        let instances = table
+            .latest
+            .values()
+            .map(|push| push.series.clone())
+            .filter(|series| !series.is_empty())
+            .collect();
         TelemetrySnapshot {
             instances,
             accepted: table.accepted,
@@ -147,7 +153,7 @@ impl ClientTelemetry {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct StoredPush {
     principal: String,
     subscription_id: i32,
@@ -192,32 +198,37 @@ impl InstanceTable {
         if is_throttled { Err(ErrorCode::ThrottlingQuotaExceeded) } else { Ok(()) }
     }
 
+    /// Starts the next interval even if the payload is rejected, because decoding it was just as expensive.
     fn store(
         &mut self,
         client: &ClientInstance,
         push: &Push,
         interval: Duration,
-        converted: ConvertedPush,
+        converted: Result<ConvertedPush, ErrorCode>,
     ) -> Result<(), ErrorCode> {
+        // Clients vary the interval by up to half after fetching their subscription.
+        let throttled_until = push.received_at.after(interval / 2);
+        let stored = self.latest.entry(client.id).or_insert_with(|| StoredPush {
+            principal: client.principal.clone(),
+            expires_at: throttled_until,
+            ..StoredPush::default()
+        });
+        stored.subscription_id = push.subscription_id;
+        stored.is_terminating = push.is_terminating;
+        stored.throttled_until = throttled_until;
+
+        let converted = converted?;
         let bytes = converted.bytes + client.principal.len();
-        let total = self.bytes - self.latest.get(&client.id).map_or(0, |last| last.bytes) + bytes;
+        let total = self.bytes - stored.bytes + bytes;
         if total > SERIES_BYTES_MAX {
             // Clients retry after this error, whereas TELEMETRY_TOO_LARGE would blame the sender.
             return Err(ErrorCode::ThrottlingQuotaExceeded);
         }
         let retention =
             if push.is_terminating { RETENTION_MIN } else { RETENTION_MIN.max(interval * MISSED_PUSHES_MAX) };
-        let stored = StoredPush {
-            principal: client.principal.clone(),
-            subscription_id: push.subscription_id,
-            is_terminating: push.is_terminating,
-            // Clients vary the interval by up to half after fetching their subscription.
-            throttled_until: push.received_at.after(interval / 2),
-            expires_at: push.received_at.after(retention),
-            series: converted.series.into(),
-            bytes,
-        };
-        self.latest.insert(client.id, stored);
+        stored.expires_at = push.received_at.after(retention);
+        stored.series = converted.series.into();
+        stored.bytes = bytes;
         self.bytes = total;
         self.accepted += 1;
         self.dropped += converted.dropped;

@@ -132,6 +132,7 @@ fn matching_subscriptions_are_combined() {
 fn nothing_is_stored_without_a_subscription() {
     let f = Fixture::new("");
     assert_eq!(f.push(&gauge("a", 1.0)), ErrorCode::None);
+    assert_eq!(f.push(&[0xff]), ErrorCode::None, "the payload is not decoded");
     assert!(f.telemetry.snapshot(f.now).instances.is_empty());
 }
 
@@ -144,6 +145,22 @@ fn only_one_terminating_push_may_be_early() {
     let last = Push { is_terminating: true, ..f.request(&gauge("a", 3.0)) };
     assert_eq!([f.send(&last), f.send(&last)], [ErrorCode::None, ErrorCode::InvalidRequest]);
     assert_eq!(f.lines(), ["a 3"]);
+}
+
+#[test]
+fn a_rejected_payload_also_throttles_the_next_push() {
+    let (mut f, malformed) = (Fixture::new("*"), [0xff]);
+    for instances in [0, 1] {
+        assert_eq!(f.push(&malformed), ErrorCode::InvalidRecord);
+        f.wait(14);
+        assert_eq!(f.push(&malformed), ErrorCode::ThrottlingQuotaExceeded);
+        assert_eq!(f.telemetry.snapshot(f.now).instances.len(), instances);
+        f.wait(1);
+        assert_eq!(f.push(&gauge("a", 1.0)), ErrorCode::None);
+        f.wait(15);
+    }
+    let last = Push { is_terminating: true, ..f.request(&malformed) };
+    assert_eq!([f.send(&last), f.send(&last)], [ErrorCode::InvalidRecord, ErrorCode::InvalidRequest]);
 }
 
 #[test]
@@ -162,10 +179,12 @@ fn series_belong_to_their_user_until_they_expire() {
 fn the_size_limit_applies_after_decompression() {
     let payload = gauge("a", 1.0).repeat(1000);
     for (compression, codec) in ACCEPTED_CODECS {
-        let (f, mut compressed) = (Fixture::new("*"), Vec::new());
+        let (mut f, mut compressed) = (Fixture::new("*"), Vec::new());
         compress(codec, &payload, &mut compressed);
-        let push =
-            |compression, bytes_max| f.send(&Push { compression, bytes_max, ..f.request(&compressed) });
+        let mut push = |compression, bytes_max| {
+            f.wait(30);
+            f.send(&Push { compression, bytes_max, ..f.request(&compressed) })
+        };
         assert_eq!(push(compression, payload.len() - 1), ErrorCode::TelemetryTooLarge);
         assert_eq!(push(5, payload.len()), ErrorCode::UnsupportedCompressionType);
         assert_eq!(push(compression, payload.len()), ErrorCode::None);
@@ -223,12 +242,13 @@ fn a_full_broker_rejects_new_instances_until_others_expire() {
 #[test]
 fn corrupt_payloads_are_rejected_without_losing_series() {
     let (mut f, payload) = (Fixture::new("*"), metric("a", 5, &[point(&[("k", "v")], 1.0)]));
-    assert_eq!(f.push(&payload), ErrorCode::None);
-    f.wait(30);
     for len in 1..payload.len() {
+        assert_eq!(f.push(&payload), ErrorCode::None);
+        f.wait(30);
         assert_eq!(f.push(&payload[..len]), ErrorCode::InvalidRecord);
+        f.wait(30);
+        assert_eq!(f.lines(), [r#"a,k="v" 1"#]);
     }
-    assert_eq!(f.lines(), [r#"a,k="v" 1"#]);
     for (index, byte) in (0..payload.len()).flat_map(|index| (0..=u8::MAX).map(move |byte| (index, byte))) {
         let mut corrupt = payload.clone();
         corrupt[index] = byte;

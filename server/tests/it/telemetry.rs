@@ -53,23 +53,24 @@ fn a_subscription_survives_a_restart_and_exports_pushed_metrics() {
     let bytes = client.call(0, &get_telemetry_subscriptions::Request::default());
     let subscription: get_telemetry_subscriptions::Response<'_> = decode(0, &bytes);
     assert_eq!(subscription.requested_metrics, ["a."]);
-    let push = |client: &mut Client, metrics: &[u8]| {
+    let push = |client: &mut Client, metrics: &[u8], terminating| {
         let request = push_telemetry::Request {
             client_instance_id: subscription.client_instance_id,
             subscription_id: subscription.subscription_id,
+            terminating,
             metrics,
             ..Default::default()
         };
         decode::<push_telemetry::Response>(0, &client.call(0, &request)).error_code
     };
-    assert_eq!(push(&mut client, &PAYLOAD.repeat(2)), ErrorCode::TelemetryTooLarge);
-    assert_eq!(push(&mut client, PAYLOAD), ErrorCode::None);
+    assert_eq!(push(&mut client, &PAYLOAD.repeat(2), false), ErrorCode::TelemetryTooLarge);
+    assert_eq!(push(&mut client, PAYLOAD, true), ErrorCode::None, "the last push is not throttled");
     let page = broker.metrics();
     assert_eq!(samples(&page, "kafka_client_a_b"), [7.0]);
     assert_eq!(samples(&page, "ringlog_telemetry_pushes_rejected_total"), [1.0]);
 
     assert_eq!(subscribe(&mut client, &["s"], &[]), [ErrorCode::None]);
-    assert_eq!(push(&mut client, PAYLOAD), ErrorCode::UnknownSubscriptionId);
+    assert_eq!(push(&mut client, PAYLOAD, false), ErrorCode::UnknownSubscriptionId);
     assert!(!is_advertised(&mut client));
 }
 
