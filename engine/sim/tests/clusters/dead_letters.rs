@@ -12,14 +12,20 @@ use crate::txn_client::replica;
 
 const SOURCE: &str = "jobs";
 const TARGET: &str = "dlq.jobs";
+const ENABLED: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
 
-fn create_on(cluster: &Cluster, machine: usize, name: &'static str, enabled: &'static str) {
+fn create_on(
+    cluster: &Cluster,
+    machine: usize,
+    name: &'static str,
+    (setting, value): (&'static str, &'static str),
+) {
     let topic = Topic {
         name,
         num_partitions: -1,
         replication_factor: -1,
         assignments: vec![ReplicaAssignment { partition_index: 0, broker_ids: vec![id(machine)] }],
-        configs: vec![TopicConfig { name: "errors.deadletterqueue.group.enable", value: Some(enabled) }],
+        configs: vec![TopicConfig { name: setting, value: Some(value) }],
     };
     assert_eq!(cluster.create_as(0, topic), ErrorCode::None);
 }
@@ -28,7 +34,7 @@ fn create_on(cluster: &Cluster, machine: usize, name: &'static str, enabled: &'s
 fn start(brokers: usize, settings: &[(&'static str, &'static str)]) -> Cluster {
     let settings = [settings, &[("offsets.topic.num.partitions", "1")]].concat();
     let cluster = Cluster::found_with(1191, (brokers, brokers), &settings);
-    create_on(&cluster, 0, SOURCE, "false");
+    create_on(&cluster, 0, SOURCE, ("cleanup.policy", "delete"));
     coordinator(&cluster, "workers");
     for text in ["a", "b", "c"] {
         eventually(&cluster, "an append", || cluster.produce(SOURCE, text));
@@ -54,6 +60,11 @@ fn acquire_all(cluster: &Cluster, group: &str, target: &str, copies: &str) -> Sh
     consumer
 }
 
+fn dropped(cluster: &Cluster) -> u64 {
+    let cores = cluster.nodes.iter().flatten().flat_map(|node| &node.cores);
+    cores.map(|core| core.counters.share_dead_letters_dropped.get()).sum()
+}
+
 fn settled_values(cluster: &Cluster, topic: &'static str) -> Vec<String> {
     cluster.universe.pass(SETTLED);
     cluster.consume(topic).into_iter().map(|(_, value)| value).collect()
@@ -62,7 +73,7 @@ fn settled_values(cluster: &Cluster, topic: &'static str) -> Vec<String> {
 #[test]
 fn dead_letters_survive_an_offline_topic_and_a_crash_of_the_source_leader() {
     let mut cluster = start(BROKERS, &[]);
-    create_on(&cluster, 1, TARGET, "true");
+    create_on(&cluster, 1, TARGET, ENABLED);
     let mut consumer = acquire_all(&cluster, "workers", TARGET, "true");
     cluster.kill(1);
     cluster.universe.pass(SETTLED);
@@ -91,8 +102,8 @@ fn a_missing_topic_is_created_if_permitted_and_contents_are_copied_only_on_reque
 #[test]
 fn a_topic_must_exist_opt_in_and_have_the_prefix() {
     let cluster = start(1, &[]);
-    create_on(&cluster, 0, "dlq.disabled", "false");
-    create_on(&cluster, 0, "payments", "true");
+    create_on(&cluster, 0, "dlq.disabled", (ENABLED.0, "false"));
+    create_on(&cluster, 0, "payments", ENABLED);
     for target in ["dlq.disabled", "payments", "dlq.missing"] {
         let mut consumer = acquire_all(&cluster, &format!("to-{target}"), target, "true");
         assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=2, REJECT)]), ErrorCode::None);
@@ -100,7 +111,20 @@ fn a_topic_must_exist_opt_in_and_have_the_prefix() {
     assert!(settled_values(&cluster, "dlq.disabled").is_empty() && cluster.consume("payments").is_empty());
     let cores = &cluster.nodes[0].as_ref().expect("the broker is running").cores;
     assert!(cores[0].catalog().topic("dlq.missing").is_none());
-    assert_eq!(cores.iter().map(|core| core.counters.share_dead_letters_dropped.get()).sum::<u64>(), 9);
+    assert_eq!(dropped(&cluster), 9);
+}
+
+#[test]
+fn a_compacted_topic_is_refused_and_a_created_one_is_never_compacted() {
+    let settings =
+        [("log.cleanup.policy", "compact"), ("errors.deadletterqueue.auto.create.topics.enable", "true")];
+    let cluster = start(1, &settings);
+    create_on(&cluster, 0, "dlq.compacted", ENABLED);
+    for (target, written) in [("dlq.compacted", 0), (TARGET, 3)] {
+        let mut consumer = acquire_all(&cluster, &format!("to-{target}"), target, "false");
+        assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=2, REJECT)]), ErrorCode::None);
+        assert_eq!((settled_values(&cluster, target).len(), dropped(&cluster)), (written, 3), "{target}");
+    }
 }
 
 #[test]
@@ -109,7 +133,7 @@ fn dead_letters_have_the_timestamp_type_of_their_topic() {
         [("CreateTime", TimestampType::CreateTime), ("LogAppendTime", TimestampType::LogAppendTime)]
     {
         let cluster = start(1, &[("log.message.timestamp.type", name)]);
-        create_on(&cluster, 0, TARGET, "true");
+        create_on(&cluster, 0, TARGET, ENABLED);
         let mut consumer = acquire_all(&cluster, "workers", TARGET, "true");
         assert_eq!(consumer.acknowledge(&cluster, &[ack(0..=0, REJECT)]), ErrorCode::None);
         assert_eq!(settled_values(&cluster, TARGET), ["a"]);

@@ -28,7 +28,8 @@ pub(super) async fn find_or_create<R: Runtime>(
     if let Some(entry) = find(&context.catalog(), name)? {
         return Ok(entry);
     }
-    let configs = vec![(ENABLE.to_owned(), Some("true".to_owned()))];
+    let configs = [(ENABLE, "true"), ("cleanup.policy", "delete")];
+    let configs = configs.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into();
     let topics = [CreateTopic { configs, ..CreateTopic::with_defaults(name) }];
     let (cores, id) = (context.node.cores, context.runtime.random_id());
     let created = metadata.change_metadata_within(ChangeTimeout::AUTO_CREATE, move |catalog| {
@@ -57,6 +58,8 @@ fn find(catalog: &Catalog, name: &str) -> Result<Option<Rc<TopicEntry>>, DeadLet
         _ if !name.starts_with(&settings.dead_letter_prefix) => {
             "the topic name must start with errors.deadletterqueue.topic.name.prefix"
         }
+        // Compaction would remove dead letters that have no key or the same key as a later one.
+        Some(entry) if entry.settings.cleanup.compacts() => "the topic needs cleanup.policy=delete",
         Some(entry) if is_enabled(entry) => return Ok(Some(entry.clone())),
         Some(_) => "the topic needs errors.deadletterqueue.group.enable=true",
         None if settings.creates_dead_letter_topics => return Ok(None),
