@@ -126,6 +126,8 @@ fn only_a_stopped_controller_can_be_unregistered() {
     let (active, _) = quorum(&cluster);
     assert_eq!(unregister(&cluster, active), ErrorCode::InvalidRequest);
     cluster.crash(active);
+    // The quorum must not wait for this broker as a replacement.
+    cluster.crash(2);
     cluster.universe.pass(WHOLE);
     assert_eq!(unregister(&cluster, 2), ErrorCode::ControllerIdNotRegistered, "a broker");
     assert_eq!(unregister(&cluster, active), ErrorCode::None);

@@ -12,7 +12,7 @@ use super::state::{ClusterController, VoterCandidacy};
 use crate::base::{Instant, NodeId};
 use crate::controller::{VoterReadiness, is_cordoned, next_voters};
 use crate::io::Runtime;
-use crate::metadata::ReplicaKey;
+use crate::metadata::{Broker, ReplicaKey};
 use crate::node::peers::rpc_message::RpcMessage;
 
 /// How often brokers report their candidacy and the active controller reviews the voter set.
@@ -95,6 +95,8 @@ impl<R: Runtime> ClusterController<R> {
         if !live.all(|node| node == self.context.node.id || candidacy(node).is_some()) {
             return None;
         }
+        let is_broker = |node| !image.broker(node).is_none_or(Broker::is_dedicated_controller);
+        let is_quorum_dedicated = !voters.iter().any(|voter| is_broker(voter.node));
         let candidate = |node| match candidacy(node) {
             // A cordoned broker is about to be decommissioned.
             _ if is_cordoned(image, node) => VoterReadiness::Disabled,
@@ -105,6 +107,8 @@ impl<R: Runtime> ClusterController<R> {
             {
                 VoterReadiness::Ready
             }
+            // A stopped broker cannot report its roles, but dedicated controllers have no reason to wait for it.
+            None if is_quorum_dedicated && is_broker(node) => VoterReadiness::Disabled,
             _ => VoterReadiness::NotReady,
         };
         next_voters(image, (voters, self.context.node.id), candidate, is_lost)
