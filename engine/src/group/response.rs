@@ -241,10 +241,6 @@ pub struct FetchedOffsets {
 pub struct ShareOffset {
     /// The first unfinished offset.
     pub start: Offset,
-    /// The offset from which no record has been delivered.
-    pub end: Offset,
-    /// The number of unfinished offsets below `end`.
-    pub unfinished: i64,
     /// The epoch of the leader that stored the state, or `None` after an offset reset.
     pub leader_epoch: Option<LeaderEpoch>,
 }

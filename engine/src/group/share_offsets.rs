@@ -1,6 +1,7 @@
 //! Requests for the delivery state of share groups, from partition leaders and from administrators.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::context::AfterAppend;
 use super::coordinator::Coordinator;
@@ -50,13 +51,13 @@ impl Coordinator {
     #[must_use]
     pub fn share_offset(&self, name: &str, key: PartitionKey) -> Option<ShareOffset> {
         let state = self.share_states.durable(name, key)?;
-        let (start, end) = (state.snapshot.start_offset(), state.snapshot.end_offset());
-        Some(ShareOffset {
-            start,
-            end,
-            unfinished: state.snapshot.lag(end),
-            leader_epoch: state.leader_epoch,
-        })
+        Some(ShareOffset { start: state.snapshot.start_offset(), leader_epoch: state.leader_epoch })
+    }
+
+    /// The number of `readable` offsets that a share group has not finished, or `None` if it has no start offset.
+    #[must_use]
+    pub fn share_lag(&self, name: &str, key: PartitionKey, readable: Range<Offset>) -> Option<i64> {
+        Some(self.share_states.durable(name, key)?.snapshot.lag_within(readable))
     }
 
     fn share_group(&self, name: &str) -> Result<&ShareGroup, GroupRejection> {

@@ -86,10 +86,10 @@ impl ShareSnapshot {
         self.end
     }
 
-    /// The number of finished offsets above the start offset.
+    /// The number of unfinished offsets among those that can still be read.
     #[must_use]
-    pub fn finished_count(&self) -> i64 {
-        self.end.0 - self.start_offset().0 - self.lag(self.end)
+    pub fn lag_within(&self, readable: Range<Offset>) -> i64 {
+        self.lag(readable.end) - self.lag(readable.start)
     }
 
     /// The number of unfinished offsets below `log_end` (KIP-1226).

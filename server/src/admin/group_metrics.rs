@@ -89,7 +89,7 @@ mod tests {
         let commit = |(partition, &(lag, first_unread_ms))| CommitLag {
             partition,
             committed: 7,
-            finished: 0,
+            share_state: None,
             lag,
             first_unread_ms,
         };

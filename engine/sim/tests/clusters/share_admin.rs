@@ -1,8 +1,11 @@
 //! The admin APIs of share groups, and the authorization of coordinator requests.
 
 use engine::metadata::{Operation, ResourceType};
+use engine::node::LagTimestampCache;
 use sim::share_session::{ACCEPT, ack};
-use wire::{ErrorCode, create_acls, find_coordinator, share_group_describe, share_group_heartbeat};
+use wire::{
+    ErrorCode, create_acls, delete_records, find_coordinator, share_group_describe, share_group_heartbeat,
+};
 use wire::{
     alter_share_group_offsets as alter, delete_share_group_offsets as delete,
     describe_share_group_offsets as describe,
@@ -44,6 +47,16 @@ fn offsets(cluster: &Cluster, machine: usize) -> Result<Vec<(i64, i64)>, ErrorCo
     if group.error_code.is_err() { Err(group.error_code) } else { Ok(rows.collect()) }
 }
 
+/// The lag of the first partition, as the metrics report it.
+fn scraped_lag(cluster: &Cluster, machine: usize) -> Option<i64> {
+    cluster.nodes[machine].as_ref()?.cores.iter().find_map(|core| {
+        let core = core.clone();
+        let query =
+            async move { core.groups.group_lag(&mut LagTimestampCache::default(), |_, _| true).await };
+        cluster.universe.run_until(machine, query).topics.first()?.commits[0].lag
+    })
+}
+
 fn loaded_coordinator(cluster: &Cluster) -> usize {
     eventually(cluster, "a loaded coordinator", || {
         Some(coordinator(cluster, GROUP)).filter(|machine| offsets(cluster, *machine).is_ok())
@@ -56,7 +69,7 @@ fn first_deliveries(cluster: &Cluster, consumer: &mut ShareConsumer) -> Vec<(i64
     })
 }
 
-fn broker_with_acls() -> Cluster {
+pub(crate) fn broker_with_acls() -> Cluster {
     let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     Cluster::found_with(
         932,
@@ -66,7 +79,7 @@ fn broker_with_acls() -> Cluster {
 }
 
 /// Grants a resource to another user, which ends the anonymous client's access to it.
-fn restrict(cluster: &Cluster, resource: ResourceType, resource_name: &str) {
+pub(crate) fn restrict(cluster: &Cluster, resource: ResourceType, resource_name: &str) {
     const ALLOW: i8 = 3;
     let creation = create_acls::Creation {
         resource_type: resource as i8,
@@ -117,6 +130,40 @@ fn offsets_and_lag_follow_resets_and_survive_a_coordinator_crash() {
     leave(&cluster, GROUP, "second");
     assert_eq!(delete_offsets(&cluster, machine), ErrorCode::None);
     assert_eq!(offsets(&cluster, machine), Ok(vec![]));
+}
+
+#[test]
+fn lag_excludes_deleted_records() {
+    let cluster = Cluster::found_with(932, (BROKERS, BROKERS), &[ONE_COORDINATOR]);
+    cluster.create_replicated(TOPIC, 1, 3);
+    for _ in 0..4 {
+        eventually(&cluster, "an append", || cluster.produce(TOPIC, "delivered"));
+    }
+    let machine = loaded_coordinator(&cluster);
+    assert_eq!(reset(&cluster, machine, 0, 0), ErrorCode::None);
+    let (mut consumer, mut acquired) = (ShareConsumer::new(&cluster, GROUP, "first", TOPIC), 0);
+    while acquired < 4 {
+        acquired += first_deliveries(&cluster, &mut consumer).len();
+    }
+    assert_eq!(consumer.acknowledge(&cluster, &[ack(1..=1, ACCEPT), ack(3..=3, ACCEPT)]), ErrorCode::None);
+    drop(consumer);
+    for _ in 0..2 {
+        eventually(&cluster, "an append", || cluster.produce(TOPIC, "waiting"));
+    }
+    cluster.universe.pass(SETTLED);
+
+    for (offset, lag) in [(0, 4), (1, 3), (2, 3), (3, 2), (5, 1), (6, 0)] {
+        let partitions = vec![delete_records::Partition { partition_index: 0, offset }];
+        let topics = vec![delete_records::Topic { name: TOPIC, partitions }];
+        let leader = cluster.leader(TOPIC).expect("a leader");
+        call(&cluster, leader, 2, &delete_records::Request { topics, timeout_ms: 10_000 });
+        let described = offsets(&cluster, machine).expect("the group's offsets")[0].1;
+        assert_eq!(
+            (described, scraped_lag(&cluster, machine)),
+            (lag, Some(lag)),
+            "log start offset {offset}"
+        );
+    }
 }
 
 #[test]

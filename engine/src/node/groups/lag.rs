@@ -8,6 +8,7 @@
 //! Records below the log start offset can no longer be consumed, so they count towards neither lag nor age.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::rc::Rc;
 
 use futures_util::future::join_all;
@@ -22,6 +23,7 @@ use crate::node::limits::{
 use crate::node::peers::lag_query::{FirstUnread, LagQuery, LagResult};
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
+use crate::share::ShareSnapshot;
 
 /// Caches the first unread record's timestamp between scrapes, by partition and committed offset.
 #[derive(Default, Debug)]
@@ -45,21 +47,26 @@ impl<R: Runtime> Groups<R> {
         for ((query, commit), result) in by_leader.into_values().flatten().zip(results.into_iter().flatten())
         {
             let work = self.context.begin_work();
-            commit.lag = result.lag.map(|lag| (lag - commit.finished).max(0));
-            if let Some(unread) = result.unread {
-                commit.first_unread_ms = Some(unread.timestamp_ms);
-                cache.0.insert((query.key, query.committed), unread);
+            commit.lag = match commit.share_state.take() {
+                Some(snapshot) => result.offsets().map(|readable| snapshot.lag_within(readable)),
+                None => result.lag,
+            };
+            commit.first_unread_ms = result.timestamp_ms;
+            if let Some(timestamp_ms) = result.timestamp_ms {
+                cache
+                    .0
+                    .insert((query.key, query.committed), FirstUnread { offset: result.from, timestamp_ms });
             }
             self.context.end_work(work).await;
         }
         report
     }
 
-    /// Counts the readable offsets from each given offset on. `None` means that no in-sync replica could be queried.
+    /// Finds the readable offsets from each given offset on. `None` means that no in-sync replica could be queried.
     pub(in crate::node) async fn offsets_after(
         self: &Rc<Self>,
         offsets: &[(PartitionKey, Offset)],
-    ) -> Vec<Option<i64>> {
+    ) -> Vec<Option<Range<Offset>>> {
         let catalog = self.context.catalog();
         let mut by_leader: BTreeMap<NodeId, Vec<(LagQuery, usize)>> = BTreeMap::new();
         for (row, &(key, offset)) in offsets.iter().enumerate() {
@@ -71,11 +78,11 @@ impl<R: Runtime> Groups<R> {
         }
         let results =
             join_all(by_leader.iter().map(|(leader, queries)| self.query_leader(*leader, queries))).await;
-        let mut counts = vec![None; offsets.len()];
+        let mut readable = vec![None; offsets.len()];
         for ((_, row), result) in by_leader.values().flatten().zip(results.into_iter().flatten()) {
-            counts[*row] = result.lag;
+            readable[*row] = result.offsets();
         }
-        counts
+        readable
     }
 
     /// Responds to a coordinator on another broker.
@@ -94,14 +101,16 @@ impl<R: Runtime> Groups<R> {
     async fn list_committed_offsets(&self, is_wanted: impl Fn(&str, &str) -> bool) -> GroupLag {
         let mut report = GroupLag::default();
         let (mut offsets, mut name_bytes) = (0, 0);
-        let mut add = |(group, topic, partition, committed): (&str, &str, i32, i64), finished| {
+        let mut add = |(group, topic, partition, committed): (&str, &str, i32, i64),
+                       snapshot: Option<&ShareSnapshot>| {
             if !is_wanted(group, topic) {
                 return;
             }
             let current = report.topics.last_mut().filter(|last| last.group == group && last.topic == topic);
             offsets += 1;
             name_bytes += if current.is_none() { group.len() + topic.len() } else { 0 };
-            let commit = CommitLag { partition, committed, finished, lag: None, first_unread_ms: None };
+            let share_state = snapshot.cloned().map(Box::new);
+            let commit = CommitLag { partition, committed, share_state, lag: None, first_unread_ms: None };
             match current {
                 _ if offsets > LAG_OFFSETS_MAX || name_bytes > GROUP_SERIES_BYTES_MAX => report.omitted += 1,
                 Some(current) => current.commits.push(commit),
@@ -117,13 +126,10 @@ impl<R: Runtime> Groups<R> {
             let work = self.context.begin_work();
             // A coordinator that is still loading is reported in a later scrape.
             let _ = self.coordinators.inspect(host, |coordinator| {
-                coordinator.committed().for_each(|commit| add(commit, 0));
+                coordinator.committed().for_each(|commit| add(commit, None));
                 for (group, key, snapshot) in coordinator.share_snapshots() {
                     let Some(topic) = catalog.image().topic_by_id(key.topic) else { continue };
-                    add(
-                        (group, &topic.name, key.index, snapshot.start_offset().0),
-                        snapshot.finished_count(),
-                    );
+                    add((group, &topic.name, key.index, snapshot.start_offset().0), Some(snapshot));
                 }
             });
             self.context.end_work(work).await;
@@ -207,16 +213,16 @@ impl<R: Runtime> Groups<R> {
             };
             let from = Offset(query.committed).max(bounds.log_start);
             let lag = bounds.high_watermark.0.saturating_sub(from.0).max(0);
-            let mut unread = query.cached.filter(|cached| lag > 0 && cached.offset == from);
-            if lag > 0 && unread.is_none() {
+            let cached = query.cached.filter(|cached| lag > 0 && cached.offset == from);
+            let mut timestamp_ms = cached.map(|cached| cached.timestamp_ms);
+            if lag > 0 && cached.is_none() {
                 let is_hot = self.shard.reader().is_in_memory(query.key, from);
                 if is_hot || cold_left > 0 {
                     cold_left -= usize::from(!is_hot);
-                    let timestamp_ms = self.shard.reader().time_at(query.key, from).await.ok().flatten();
-                    unread = timestamp_ms.map(|timestamp_ms| FirstUnread { offset: from, timestamp_ms });
+                    timestamp_ms = self.shard.reader().time_at(query.key, from).await.ok().flatten();
                 }
             }
-            results.push(LagResult { lag: Some(lag), unread });
+            results.push(LagResult { lag: Some(lag), from, timestamp_ms });
             self.context.end_work(work).await;
         }
         (results, cold_left)

@@ -1,14 +1,16 @@
 //! The results of a consumer lag computation.
 
+use crate::share::ShareSnapshot;
+
 /// A group's committed offset and lag in one partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommitLag {
     /// The partition.
     pub partition: i32,
     /// The offset of the next record that the group reads, or a share group's start offset.
     pub committed: i64,
-    /// The number of later offsets that a share group has finished. They do not count as lag.
-    pub finished: i64,
+    /// A share group's state, until the lag is computed. Finished records do not count as lag.
+    pub share_state: Option<Box<ShareSnapshot>>,
     /// The number of unread offsets, or `None` if no in-sync replica could be queried.
     pub lag: Option<i64>,
     /// The timestamp of the first unread record in Unix milliseconds, or `None` if there is none or it is unknown.

@@ -4,7 +4,9 @@
 //! |---|---|
 //! | query | topic uuid, i32 partition, i64 committed offset, first unread record |
 //! | result | i64 lag or −1, first unread record |
-//! | first unread record | i64 offset or −1, i64 timestamp |
+//! | first unread record | i64 offset, i64 timestamp; or without a timestamp: −1, i64 offset (0 if unknown) |
+
+use std::ops::Range;
 
 use crate::base::{Offset, PartitionKey};
 use crate::metadata::bytes::{Malformed, Reader, put_list};
@@ -34,21 +36,37 @@ pub struct LagQuery {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LagResult {
     pub(crate) lag: Option<i64>,
-    pub(crate) unread: Option<FirstUnread>,
+    /// Where the lag begins: the committed offset, or the log start offset if that is higher.
+    pub(crate) from: Offset,
+    /// The timestamp of the record at `from`, in Unix milliseconds.
+    pub(crate) timestamp_ms: Option<i64>,
+}
+
+impl LagResult {
+    /// The offsets that the lag counts.
+    pub(crate) fn offsets(&self) -> Option<Range<Offset>> {
+        Some(self.from..Offset(self.from.0.saturating_add(self.lag?)))
+    }
 }
 
 pub(super) fn put_lag_queries(out: &mut Vec<u8>, queries: &[LagQuery]) {
     put_list(out, queries, |out, query| {
         put_key(out, query.key);
         out.extend_from_slice(&query.committed.to_be_bytes());
-        put_unread(out, query.cached);
+        let offset = query.cached.map_or(Offset::ZERO, |cached| cached.offset);
+        put_unread(out, offset, query.cached.map(|cached| cached.timestamp_ms));
     });
 }
 
 /// Reads the rest of a message.
 pub(super) fn take_lag_queries(mut r: Reader<'_>) -> Result<Vec<LagQuery>, Malformed> {
     let queries = r.list(QUERY_BYTES, |r| {
-        Ok(LagQuery { key: take_key(r)?, committed: r.i64()?, cached: take_unread(r)? })
+        let (key, committed, (offset, timestamp_ms)) = (take_key(r)?, r.i64()?, take_unread(r)?);
+        Ok(LagQuery {
+            key,
+            committed,
+            cached: timestamp_ms.map(|timestamp_ms| FirstUnread { offset, timestamp_ms }),
+        })
     })?;
     r.end().map(|()| queries)
 }
@@ -56,25 +74,27 @@ pub(super) fn take_lag_queries(mut r: Reader<'_>) -> Result<Vec<LagQuery>, Malfo
 pub(super) fn put_lag_results(out: &mut Vec<u8>, results: &[LagResult]) {
     put_list(out, results, |out, result| {
         out.extend_from_slice(&result.lag.unwrap_or(-1).to_be_bytes());
-        put_unread(out, result.unread);
+        put_unread(out, result.from, result.timestamp_ms);
     });
 }
 
 /// Reads the rest of a message.
 pub(super) fn take_lag_results(mut r: Reader<'_>) -> Result<Vec<LagResult>, Malformed> {
     let results = r.list(RESULT_BYTES, |r| {
-        Ok(LagResult { lag: Some(r.i64()?).filter(|lag| *lag >= 0), unread: take_unread(r)? })
+        let (lag, (from, timestamp_ms)) = (r.i64()?, take_unread(r)?);
+        Ok(LagResult { lag: (lag >= 0).then_some(lag), from, timestamp_ms })
     })?;
     r.end().map(|()| results)
 }
 
-fn put_unread(out: &mut Vec<u8>, unread: Option<FirstUnread>) {
-    let (offset, timestamp_ms) = unread.map_or((-1, 0), |unread| (unread.offset.0, unread.timestamp_ms));
-    out.extend_from_slice(&offset.to_be_bytes());
-    out.extend_from_slice(&timestamp_ms.to_be_bytes());
+fn put_unread(out: &mut Vec<u8>, offset: Offset, timestamp_ms: Option<i64>) {
+    let fields = timestamp_ms.map_or([-1, offset.0], |timestamp_ms| [offset.0, timestamp_ms]);
+    out.extend(fields.into_iter().flat_map(i64::to_be_bytes));
 }
 
-fn take_unread(r: &mut Reader<'_>) -> Result<Option<FirstUnread>, Malformed> {
-    let (offset, timestamp_ms) = (r.i64()?, r.i64()?);
-    Ok((offset >= 0).then_some(FirstUnread { offset: Offset(offset), timestamp_ms }))
+fn take_unread(r: &mut Reader<'_>) -> Result<(Offset, Option<i64>), Malformed> {
+    Ok(match (r.i64()?, r.i64()?) {
+        (..0, offset) => (Offset(offset), None),
+        (offset, timestamp_ms) => (Offset(offset), Some(timestamp_ms)),
+    })
 }

@@ -495,7 +495,11 @@ mod tests {
             },
             RpcMessage::LagResults {
                 request_id: 2,
-                results: vec![LagResult { lag: Some(5), unread }, LagResult::default()],
+                results: vec![
+                    LagResult { lag: Some(5), from: Offset(4), timestamp_ms: Some(1_000) },
+                    LagResult { lag: Some(5), from: Offset(4), timestamp_ms: None },
+                    LagResult::default(),
+                ],
             },
             RpcMessage::QueryStatus { request_id: 2, query: Bytes::from_static(b"{}") },
             RpcMessage::StatusReport { request_id: 2, report: Bytes::new() },

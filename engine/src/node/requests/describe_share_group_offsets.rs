@@ -74,13 +74,21 @@ async fn describe<R: Runtime>(
         keys.into_iter().map(|key| Some((key, coordinator.share_offset(name, key)?))).collect()
     })
     .await?;
-    let ends: Vec<_> = offsets.iter().flatten().map(|(key, offset)| (*key, offset.end)).collect();
-    let undelivered = call.core.groups.offsets_after(&ends).await;
+    let starts: Vec<_> = offsets.iter().flatten().map(|(key, offset)| (*key, offset.start)).collect();
+    let readable = call.core.groups.offsets_after(&starts).await;
+    let lags: Vec<_> = group::inspect_coordinator(call.core, name, move |coordinator, name| {
+        starts
+            .iter()
+            .zip(readable)
+            .map(|((key, _), range)| coordinator.share_lag(name, *key, range?))
+            .collect()
+    })
+    .await?;
     let found = rows.into_iter().zip(offsets).filter_map(|(row, offset)| Some((row, offset?.1)));
-    for ((row, offset), undelivered) in found.zip(undelivered) {
+    for ((row, offset), lag) in found.zip(lags) {
         row.start_offset = offset.start.0;
         row.leader_epoch = offset.leader_epoch.unwrap_or_default().0;
-        row.lag = undelivered.map_or(-1, |count| count.saturating_add(offset.unfinished));
+        row.lag = lag.unwrap_or(-1);
     }
     Ok(topics)
 }

@@ -112,7 +112,7 @@ fn unacknowledged_records_and_truncated_offsets_are_delivered_after_a_reload() {
     queue.ack(1..2, Accept).unwrap();
     queue.ack(4..5, Reject).unwrap();
     let mut snapshot = queue.state.snapshot();
-    assert_eq!((snapshot.lag(Offset(6)), snapshot.finished_count()), (4, 2));
+    assert_eq!((snapshot.lag(Offset(6)), snapshot.lag_within(Offset(3)..Offset(6))), (4, 2));
     queue.state = SharePartition::load(&snapshot);
     assert_eq!(queue.fetch(6), [(0..1, 1), (2..4, 1), (5..6, 1)]);
     snapshot.truncate(Offset(3));

@@ -255,7 +255,9 @@ fn told(coordinator: &Coordinator) -> Vec<String> {
         let consumer = coordinator.describe_consumer(group);
         let streams = coordinator.describe_streams(group);
         let first_job = engine::base::PartitionKey { topic: super::crew::topic_id("jobs"), index: 0 };
-        let share = (coordinator.describe_share(group), coordinator.share_offset(group, first_job));
+        let lag =
+            coordinator.share_lag(group, first_job, engine::base::Offset(0)..engine::base::Offset(i64::MAX));
+        let share = (coordinator.describe_share(group), coordinator.share_offset(group, first_job), lag);
         format!(
             "{group} {:?} {consumer:?} {streams:?} {share:?} {:?}",
             coordinator.describe(group),
