@@ -142,6 +142,21 @@ impl Cluster {
         Ok(self.clients.get_mut(&node).expect("it was just opened"))
     }
 
+    /// Omits unreachable brokers from [`Cluster::nodes`] until the next metadata request, with a warning. The metadata
+    /// lists a dead broker until it is fenced. If no broker is reachable, the advertised addresses are probably wrong,
+    /// which is an error.
+    pub(super) fn skip_unreachable(&mut self) -> Result<(), ClientError> {
+        for node in self.nodes() {
+            let Err(error) = self.node(node) else { continue };
+            if !error.is_connection() || self.addresses.len() == 1 {
+                return Err(error);
+            }
+            eprintln!("warning: skipping broker {node}: {error}");
+            self.addresses.remove(&node);
+        }
+        Ok(())
+    }
+
     /// Closes the connection to a broker: it broke, or rests. The next call opens another.
     pub(super) fn forget(&mut self, node: i32) {
         self.clients.remove(&node);

@@ -14,7 +14,11 @@ use crate::cli::table::table;
 /// Prints topics.
 pub(super) fn run(cluster: &mut Cluster, names: &[String], look: OutputFormat) -> anyhow::Result<()> {
     let topics = cluster.existing(names)?;
-    let places: Vec<NamedPartition> = topics.iter().flat_map(|t| t.places().collect::<Vec<_>>()).collect();
+    cluster.skip_unreachable()?;
+    let reachable = cluster.nodes();
+    let partitions = topics.iter().flat_map(|topic| topic.places().zip(&topic.partitions));
+    let places: Vec<NamedPartition> =
+        partitions.filter(|(_, p)| reachable.contains(&p.leader)).map(|(name, _)| name).collect();
     let starts = cluster.offsets(&topics, &places, EARLIEST)?;
     let ends = cluster.offsets(&topics, &places, LATEST)?;
     let sizes = cluster.sizes()?;
