@@ -192,6 +192,10 @@ story! {
     tasks_revoked,
     /// Offset commits that a streams group refused because of their member epoch.
     commits_fenced,
+    /// Transactions with a streams group's offsets that were committed or aborted.
+    streams_transactions,
+    /// Telemetry pushes whose metrics a broker exported.
+    telemetry_pushes,
 }
 
 /// What every mode with partitions must do with the backlog and the lanes, and the number of runs that may take.
@@ -230,7 +234,7 @@ const BY_QUORUM: [&str; 7] =
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
 /// What only clusters do.
-const BY_CLUSTER: [&str; 15] = [
+const BY_CLUSTER: [&str; 17] = [
     "failovers",
     "joined",
     "isolated",
@@ -246,6 +250,8 @@ const BY_CLUSTER: [&str; 15] = [
     "dead_letters",
     "tasks_revoked",
     "commits_fenced",
+    "streams_transactions",
+    "telemetry_pushes",
 ];
 
 /// What else happens to them.
@@ -263,9 +269,16 @@ const TOO_BY_CLUSTER: [&str; 11] = [
     "damages",
 ];
 
-/// Counts that only seeds with a share or streams group raise. A short search may draw none of them.
-const BY_GROUP_TYPES: [&str; 5] =
-    ["share_acks", "redeliveries", "dead_letters", "tasks_revoked", "commits_fenced"];
+/// Counts that only seeds with a share group, a streams group or telemetry raise. A short search may draw none of them.
+const BY_OPTIONAL_CLIENTS: [&str; 7] = [
+    "share_acks",
+    "redeliveries",
+    "dead_letters",
+    "tasks_revoked",
+    "commits_fenced",
+    "streams_transactions",
+    "telemetry_pushes",
+];
 
 /// What only happens where producers have transactions.
 const BY_TRANSACTIONS: [&str; 2] = ["transactions", "aborted_named"];
@@ -414,7 +427,7 @@ impl Story {
                 .contains(&name)
         };
         let least = |name: &str| match name {
-            name if BY_GROUP_TYPES.contains(&name) => runs / 32,
+            name if BY_OPTIONAL_CLIENTS.contains(&name) => runs / 32,
             name if is_rare(name) => runs / 8,
             _ => runs / 2,
         };

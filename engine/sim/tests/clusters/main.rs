@@ -4,6 +4,7 @@
 mod allocator;
 mod clients;
 mod cluster;
+mod cluster_acls;
 mod compaction;
 mod corruption;
 mod dead_letters;

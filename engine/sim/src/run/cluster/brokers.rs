@@ -1,12 +1,14 @@
 //! The brokers that run, and how clients reach them. Clients have a machine of their own, which nothing happens to.
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::base::{NodeId, PartitionKey, Signal};
 use engine::io::Runtime;
 use engine::metadata::{Image, PartitionState};
 use engine::shard::{ReplicaOffsets, Shard};
+use engine::telemetry::ClientTelemetry;
 use wire::Message;
 
 use super::ledger::Partition;
@@ -125,6 +127,18 @@ impl Brokers {
     /// The cluster as a broker knows it; `None` if it does not serve.
     pub(super) fn image(&self, broker: usize) -> Option<Image> {
         self.nodes.borrow()[broker].as_ref().map(|node| node.cores[0].catalog().image().clone())
+    }
+
+    /// A broker's metadata, if all its cores have the same version.
+    pub(super) fn settled_image(&self, broker: usize) -> Option<Image> {
+        let (image, nodes) = (self.image(broker)?, self.nodes.borrow());
+        let mut cores = nodes[broker].as_ref()?.cores.iter();
+        cores.all(|core| core.catalog().image().position() == image.position()).then_some(image)
+    }
+
+    /// The client metrics that a running broker exports.
+    pub(super) fn telemetry(&self, broker: usize) -> Option<Arc<ClientTelemetry>> {
+        self.nodes.borrow()[broker].as_ref().map(|node| node.cores[0].node.telemetry.clone())
     }
 
     /// The cluster as any broker knows it, or knew it.

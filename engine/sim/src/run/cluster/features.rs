@@ -70,6 +70,8 @@ pub enum Feature {
     ShareGroups,
     /// A streams group with internal topics and standby tasks, whose members join and leave
     StreamsGroups,
+    /// A client pushes metrics to any broker while its subscription changes
+    Telemetry,
 }
 
 impl Feature {
@@ -125,7 +127,7 @@ impl FeatureOverrides {
             let is_rare = feature.destroys_data() || *feature == Feature::UncleanElection;
             let is_drawn = match feature {
                 // Separate streams keep the runs of the seeds without these features stable.
-                Feature::LogDirs => feature.random(seed).index(4) == 0,
+                Feature::LogDirs | Feature::Telemetry => feature.random(seed).index(4) == 0,
                 Feature::ShareGroups | Feature::StreamsGroups => feature.random(seed).coin(),
                 _ => random.index(if is_rare { 4 } else { 2 }) == 0,
             };

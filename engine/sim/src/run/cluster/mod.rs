@@ -12,7 +12,8 @@
 //! | `producer`, `consumer`, `committer` | clients that produce, fetch and commit offsets |
 //! | `members` | a consumer group |
 //! | `queue` | a share group |
-//! | `streams` | a streams group |
+//! | `streams`, `streams_commit` | a streams group and its offset commits |
+//! | `telemetry` | a client metrics subscription and its client |
 //! | `transactor`, `keyed_writer` | the keyed topic's transactional and non-transactional producers |
 //! | `auditor` | the keyed topic's consumer |
 //! | `history` | the records that the keyed topic must serve after transactions and compaction |
@@ -53,6 +54,8 @@ mod read_back;
 mod reassigner;
 mod run;
 mod streams;
+mod streams_commit;
+mod telemetry;
 mod transactor;
 mod workload;
 

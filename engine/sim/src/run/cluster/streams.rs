@@ -10,17 +10,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use wire::streams_group_heartbeat::{Request, Response, Subtopology, TaskIds, TopicInfo, Topology};
-use wire::{ErrorCode, Message, Reader, offset_commit};
+use wire::{ErrorCode, Message, Reader};
 
 use super::brokers::Brokers;
 use super::features::Feature;
 use super::members::{HEARTBEAT_MS_MAX, LEAVE_EPOCH, current_coordinator};
 use super::plan::Plan;
+use super::streams_commit::{GROUP, SOURCE, StreamsCommit};
 use crate::random::Random;
 use crate::run::topic::CheckResult;
 
-const GROUP: &str = "app";
-const SOURCE: &str = "t0";
 const REPARTITION: &str = "app-repartition";
 const CHANGELOG: &str = "app-changelog";
 const STATELESS: &str = "0";
@@ -57,13 +56,15 @@ pub(super) struct StreamsGroup {
     members: [RefCell<Member>; PROCESSES.len()],
     partitions: usize,
     replicas: i16,
+    has_transactions: bool,
     seed: u64,
 }
 
 impl StreamsGroup {
     pub(super) fn new(plan: &Plan) -> StreamsGroup {
         let (partitions, replicas) = (plan.topics[0].partitions as usize, plan.first.min(3) as i16);
-        StreamsGroup { members: Default::default(), partitions, replicas, seed: plan.seed }
+        let has_transactions = plan.has(Feature::Transactions);
+        StreamsGroup { members: Default::default(), partitions, replicas, has_transactions, seed: plan.seed }
     }
 
     pub(super) fn start(self: &Rc<Self>, brokers: &Rc<Brokers>) {
@@ -146,8 +147,15 @@ impl StreamsGroup {
         let task = (STATELESS.to_owned(), partition);
         let runs_task = |other: usize| self.members[other].borrow().running.contains_key(&task);
         let is_zombie = (0..PROCESSES.len()).any(|other| other != number && runs_task(other));
-        let sender = (member_id, member.epoch - i32::from(is_zombie));
-        match commit(brokers, broker, sender, partition, random).await? {
+        let member_epoch = member.epoch - i32::from(is_zombie);
+        let commit = StreamsCommit { brokers, group_coordinator: broker, member_id, member_epoch, partition };
+        let is_transactional = self.has_transactions && !brokers.is_healed.get() && random.coin();
+        let result = if is_transactional {
+            commit.send_in_transaction(random).await
+        } else {
+            commit.send(random).await
+        };
+        match result? {
             ErrorCode::None if is_zombie => {
                 return Err(format!("a zombie committed for partition {partition}: {member:?}"));
             }
@@ -249,29 +257,4 @@ fn task_ids(tasks: &Tasks, role: TaskRole) -> Vec<TaskIds<'static>> {
         TaskIds { subtopology_id: id.into(), partitions: tasks.map(|(task, _)| task.1).collect() }
     };
     [STATELESS, STATEFUL].into_iter().map(of_subtopology).filter(|ids| !ids.partitions.is_empty()).collect()
-}
-
-async fn commit(
-    brokers: &Brokers,
-    broker: usize,
-    (member_id, epoch): (&str, i32),
-    partition_index: i32,
-    random: &mut Random,
-) -> Result<ErrorCode, String> {
-    const VERSION: i16 = 9;
-    let partitions = vec![offset_commit::Partition { partition_index, ..Default::default() }];
-    let request = offset_commit::Request {
-        group_id: GROUP,
-        member_id,
-        generation_id_or_member_epoch: epoch,
-        topics: vec![offset_commit::Topic { name: SOURCE, partitions, ..Default::default() }],
-        ..Default::default()
-    };
-    let Some(body) = brokers.request(broker, (VERSION, &request), random).await else {
-        return Ok(ErrorCode::RequestTimedOut);
-    };
-    let response =
-        offset_commit::Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
-    let result = response.topics.first().and_then(|topic| topic.partitions.first());
-    Ok(result.ok_or("the OffsetCommit response lacks the partition")?.error_code)
 }

@@ -38,7 +38,7 @@ const TRIES: usize = 20;
 const AGAIN_MS: u64 = 150;
 
 /// Longer than any run: no coordinator ends a transaction by itself.
-const TIMEOUT_MS: i32 = 900_000;
+pub(super) const TIMEOUT_MS: i32 = 900_000;
 
 /// An answer, or nothing where nobody gave any for long.
 type ResponseOrTimeout<T> = Result<Option<T>, String>;

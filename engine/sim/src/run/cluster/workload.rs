@@ -18,6 +18,7 @@ use super::producer::Producer;
 use super::queue::ShareGroup;
 use super::read_back::{check_identical, check_ledger, read_replicas};
 use super::streams::StreamsGroup;
+use super::telemetry::TelemetryWorkload;
 use super::transactor::TOPIC;
 use crate::random::Random;
 use crate::run::topic::CheckResult;
@@ -42,6 +43,7 @@ pub(super) struct Workload {
     auditor: Option<Rc<Auditor>>,
     share_group: Option<ShareGroup>,
     streams_group: Option<Rc<StreamsGroup>>,
+    telemetry: Option<Rc<TelemetryWorkload>>,
 }
 
 fn partitions_of(topic: &str, count: i32, in_sync_min: u16) -> Vec<Rc<Partition>> {
@@ -104,6 +106,7 @@ impl Workload {
             auditor,
             share_group,
             streams_group,
+            telemetry: plan.has(Feature::Telemetry).then(|| Rc::new(TelemetryWorkload::new(plan.seed))),
         }
     }
 
@@ -123,6 +126,7 @@ impl Workload {
         self.auditor.iter().for_each(|auditor| auditor.start(brokers, random));
         self.share_group.iter().for_each(|group| group.start(brokers));
         self.streams_group.iter().for_each(|group| group.start(brokers));
+        self.telemetry.iter().for_each(|telemetry| telemetry.start(brokers));
         if let Some((committer, members)) = self.groups.clone() {
             for number in 0..MEMBERS {
                 world.spawn(members.clone().run(number, brokers.clone(), random.split()));
@@ -216,6 +220,7 @@ impl Workload {
         let behind = self.producers.iter().chain(&self.probes).find_map(|producer| producer.is_behind());
         let behind = behind.or_else(|| self.auditor.as_ref()?.is_behind());
         let behind = behind.or_else(|| self.streams_group.as_ref()?.is_behind(&self.brokers));
+        let behind = behind.or_else(|| self.telemetry.as_ref()?.is_behind(&self.brokers));
         behind.or_else(|| self.groups.as_ref()?.1.is_behind(&self.brokers)).map_or(Ok(()), Err)
     }
 
