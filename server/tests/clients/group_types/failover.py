@@ -15,14 +15,19 @@ import threading
 import time
 
 from confluent_kafka import Producer
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+)
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(1, os.path.dirname(HERE))
 
-import jvm  # noqa: E402
-from copying import PARTITIONS, RECORDS, Reader, Three, create, fill, judge  # noqa: E402
-from verdict import check, same  # noqa: E402
+import jvm
+from copying import PARTITIONS, RECORDS, Reader, Three, create, fill, judge
+from verdict import check, same
 
 TIMEOUT_SECONDS = 180
 SETTINGS = [
@@ -122,12 +127,18 @@ def share(cluster, folder, built, stack):
         for worker, before, position in zip(workers, confirmed, accepted):
             worker.wait_for_all("accepted", goal)
             assert before and worker.events["released"], f"{worker.name} confirmed or released nothing"
-            same(f"confirmed records redelivered to {worker.name}", before.intersection(worker.events["accepted"][position:]), set())
+            same(
+                f"confirmed records redelivered to {worker.name}",
+                before.intersection(worker.events["accepted"][position:]),
+                set(),
+            )
         cluster.start()
     load.stop()
     for worker in workers:
         worker.wait_for_all("accepted", load.count)
-        print(f"     {worker.name} accepted {load.count} records, with {len(worker.events['accepted']) - load.count} repeats")
+        print(
+            f"     {worker.name} accepted {load.count} records, with {len(worker.events['accepted']) - load.count} repeats"
+        )
 
 
 def streams(cluster, folder, built, stack):
@@ -135,7 +146,9 @@ def streams(cluster, folder, built, stack):
 
     def start(name):
         arguments = (cluster.address, os.path.join(folder, name), str(PARTITIONS), name)
-        return stack.enter_context(Worker(folder, name, jvm.command(built, os.path.join(HERE, "JoiningCopy.java"), *arguments)))
+        return stack.enter_context(
+            Worker(folder, name, jvm.command(built, os.path.join(HERE, "JoiningCopy.java"), *arguments))
+        )
 
     def feed(third):
         """Returns when the first results of this input appear, so that the next kill interrupts processing."""

@@ -14,9 +14,9 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path.insert(1, str(HERE.parent))
 
-import jvm  # noqa: E402
-from broker import Broker  # noqa: E402
-from verdict import check  # noqa: E402
+import jvm
+from broker import Broker
+from verdict import check
 
 EXPECTED = HERE / "kafka.txt"
 SETTINGS = [f"group.{kind}.{bound}heartbeat.interval.ms=500" for kind in ("share", "streams") for bound in ("", "min.")]
@@ -40,7 +40,7 @@ def normalized(output):
 def transcript(built, address, folder):
     command = jvm.command(built, HERE / "GroupTools.java", address, f"{folder}/state")
     try:
-        output = subprocess.run(command, stdout=subprocess.PIPE, timeout=300).stdout
+        output = subprocess.run(command, stdout=subprocess.PIPE, timeout=300, check=False).stdout
     except subprocess.TimeoutExpired as timeout:
         output = (timeout.stdout or b"") + b"\ntimed out"
     return normalized(output.decode())

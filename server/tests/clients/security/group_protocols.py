@@ -2,17 +2,40 @@
 
 import raw
 from administrator import until, values
-from group_members import ACCEPT, GAP, NO_TASKS, REJECT, RELEASE, RENEW
-from group_members import await_assignment, configure_group, share_join, share_request, streams_join
+from group_members import (
+    ACCEPT,
+    GAP,
+    NO_TASKS,
+    REJECT,
+    RELEASE,
+    RENEW,
+    await_assignment,
+    configure_group,
+    share_join,
+    share_request,
+    streams_join,
+)
 from summary import error
 
 USERS = ()
-SHOWN = set(
-    "FirstOffset LastOffset DeliveryCount StartOffset Lag TopicName Name GroupState GroupType ProtocolType AssignorName StatusCode "
-    "TopologyDescriptionStatus Partitions".split()
-)
-FETCH = dict(MaxWaitMs=300, MinBytes=1, MaxRecords=500, BatchSize=500)
-RENEWAL = dict(IsRenewAck=True, MaxWaitMs=0, MinBytes=0, MaxBytes=0, MaxRecords=0)
+SHOWN = {
+    "FirstOffset",
+    "LastOffset",
+    "DeliveryCount",
+    "StartOffset",
+    "Lag",
+    "TopicName",
+    "Name",
+    "GroupState",
+    "GroupType",
+    "ProtocolType",
+    "AssignorName",
+    "StatusCode",
+    "TopologyDescriptionStatus",
+    "Partitions",
+}
+FETCH = {"MaxWaitMs": 300, "MinBytes": 1, "MaxRecords": 500, "BatchSize": 500}
+RENEWAL = {"IsRenewAck": True, "MaxWaitMs": 0, "MinBytes": 0, "MaxBytes": 0, "MaxRecords": 0}
 SHARE, STREAMS = "ShareGroupHeartbeat", "StreamsGroupHeartbeat"
 
 
@@ -45,7 +68,10 @@ class Session:
         return self.send("ShareFetch", acknowledgements, **FETCH | fields)
 
     def acquire(self, **fields):
-        return until("records are acquired", lambda: any(values(response := self.fetch(**fields), "AcquiredRecords")) and response)
+        return until(
+            "records are acquired",
+            lambda: any(values(response := self.fetch(**fields), "AcquiredRecords")) and response,
+        )
 
     def acknowledge(self, *acknowledgements, **fields):
         return self.send("ShareAcknowledge", acknowledgements, **fields)
@@ -58,7 +84,7 @@ def new_group(broker, group, settings=None):
 
 
 def offsets(broker, group, topics=None):
-    return broker.admin.ask("DescribeShareGroupOffsets", 1, Groups=[dict(GroupId=group, Topics=topics)])
+    return broker.admin.ask("DescribeShareGroupOffsets", 1, Groups=[{"GroupId": group, "Topics": topics}])
 
 
 def records(broker):
@@ -95,7 +121,7 @@ def sessions(broker):
     yield "fetch without a session", session.fetch()
     yield "close without a session", session.acknowledge(ShareSessionEpoch=-1)
     yield "open with acknowledgements", session.fetch((0, 0, ACCEPT), ShareSessionEpoch=0)
-    for fields in (dict(GroupId=None), dict(MemberId=None), dict(MemberId="")):
+    for fields in ({"GroupId": None}, {"MemberId": None}, {"MemberId": ""}):
         yield f"open with {fields}", session.fetch(ShareSessionEpoch=0, **fields)
     session.epoch = 0
     yield "ranges follow the batch size", session.acquire(BatchSize=10)
@@ -106,7 +132,10 @@ def sessions(broker):
     session.epoch = 0
     yield "closing released the rest", session.acquire()
     session.connection.peer.close()
-    yield "disconnecting releases records", Session(broker, "sessions", "second").acquire(MaxRecords=1, ShareAcquireMode=1)
+    yield (
+        "disconnecting releases records",
+        Session(broker, "sessions", "second").acquire(MaxRecords=1, ShareAcquireMode=1),
+    )
     yield "an unknown partition", Session(broker, "sessions", "third").fetch(partition=7, MaxWaitMs=10_000)
     yield "an unknown group", Session(broker, "missing").fetch(MaxWaitMs=10_000)
 
@@ -115,22 +144,25 @@ def share_admin(broker):
     ask = broker.admin.ask
 
     def alter(group, offset, topic="jobs", partition=0):
-        topics = [dict(TopicName=topic, Partitions=[dict(PartitionIndex=partition, StartOffset=offset)])]
+        topics = [{"TopicName": topic, "Partitions": [{"PartitionIndex": partition, "StartOffset": offset}]}]
         return ask("AlterShareGroupOffsets", 0, GroupId=group, Topics=topics)
 
     def delete(group, topic="jobs"):
-        return ask("DeleteShareGroupOffsets", 0, GroupId=group, Topics=[dict(TopicName=topic)])
+        return ask("DeleteShareGroupOffsets", 0, GroupId=group, Topics=[{"TopicName": topic}])
 
     for group in ("share", "classic", "streams", ""):
         yield f"alter {group!r}", alter(group, 5)
         yield f"delete offsets of {group!r}", delete(group)
     for group in ("classic", "missing"):
         yield f"all offsets of {group}", offsets(broker, group)
-        yield f"named offsets of {group}", offsets(broker, group, [dict(TopicName="jobs", Partitions=[0])])
+        yield f"named offsets of {group}", offsets(broker, group, [{"TopicName": "jobs", "Partitions": [0]}])
     yield "delete offsets of an unknown group", delete("missing")
     yield "alter creates a group", alter("new", 5)
     yield "offsets after altering", offsets(broker, "new")
-    yield "offsets of unknown partitions", offsets(broker, "new", [dict(TopicName=name, Partitions=[7]) for name in ("jobs", "missing")])
+    yield (
+        "offsets of unknown partitions",
+        offsets(broker, "new", [{"TopicName": name, "Partitions": [7]} for name in ("jobs", "missing")]),
+    )
     yield "alter an unknown topic", alter("new", 5, "missing")
     yield "alter an unknown partition", alter("new", 5, partition=7)
     yield "delete offsets of an unknown topic", delete("new", "missing")
@@ -148,14 +180,14 @@ def group_types(broker):
         for api in ("ShareGroupDescribe", "StreamsGroupDescribe", "ConsumerGroupDescribe"):
             yield f"{api} of {group}", ask(api, 1, GroupIds=[group])
     for group in ("share", "streams"):
-        partition = dict(GroupId=group, Topics=[dict(Name="jobs", Partitions=[{}])])
-        classic = dict(SessionTimeoutMs=10_000, ProtocolType="consumer", Protocols=[dict(Name="range")])
+        partition = {"GroupId": group, "Topics": [{"Name": "jobs", "Partitions": [{}]}]}
+        classic = {"SessionTimeoutMs": 10_000, "ProtocolType": "consumer", "Protocols": [{"Name": "range"}]}
         consumer = dict(share_join(group, "jobs"), RebalanceTimeoutMs=10_000, TopicPartitions=[])
         yield f"DescribeGroups of {group}", ask("DescribeGroups", 6, Groups=[group])
         yield f"DeleteGroups of {group}", ask("DeleteGroups", 2, GroupsNames=[group])
         yield f"OffsetCommit to {group}", ask("OffsetCommit", 9, **partition)
         yield f"OffsetDelete of {group}", ask("OffsetDelete", 0, **partition)
-        yield f"OffsetFetch of {group}", ask("OffsetFetch", 9, Groups=[dict(GroupId=group, Topics=None)])
+        yield f"OffsetFetch of {group}", ask("OffsetFetch", 9, Groups=[{"GroupId": group, "Topics": None}])
         yield f"JoinGroup to {group}", ask("JoinGroup", 9, GroupId=group, **classic)
         yield f"ConsumerGroupHeartbeat to {group}", ask("ConsumerGroupHeartbeat", 1, **consumer)
     for group in ("classic", "streams"):
@@ -164,7 +196,7 @@ def group_types(broker):
 
 def heartbeats(broker):
     for api, join in ((SHARE, share_join("share", "jobs")), (STREAMS, streams_join("streams", "jobs"))):
-        for fields in (dict(GroupId=""), dict(MemberId=""), dict(RackId=""), dict(MemberEpoch=-3)):
+        for fields in ({"GroupId": ""}, {"MemberId": ""}, {"RackId": ""}, {"MemberEpoch": -3}):
             yield f"{api} joins with {fields}", broker.admin.ask(api, 1, **join | fields)
         for epoch in (0, 1000, -1):
             for group, member in (("missing", "member"), (join["GroupId"], "stranger"), (join["GroupId"], "member")):
@@ -178,23 +210,31 @@ def topologies(broker):
     ask = broker.admin.ask
     for group, topics, subtopology in (
         ("missing-source", ["missing"], {}),
-        ("pattern", [], dict(SourceTopicRegex=["j.*"])),
-        ("not-copartitioned", ["jobs", "wide"], dict(CopartitionGroups=[dict(SourceTopics=[0, 1])])),
+        ("pattern", [], {"SourceTopicRegex": ["j.*"]}),
+        ("not-copartitioned", ["jobs", "wide"], {"CopartitionGroups": [{"SourceTopics": [0, 1]}]}),
         ("internal-source", ["__consumer_offsets"], {}),
         ("invalid-name", ["no name"], {}),
-        ("sized-changelog", ["jobs"], dict(StateChangelogTopics=[dict(Name="log", Partitions=3)])),
-        ("mismatched-changelog", ["jobs"], dict(StateChangelogTopics=[dict(Name="wide")])),
-        ("unwritten-repartition", [], dict(RepartitionSourceTopics=[dict(Name="shuffle")])),
-        ("too-many-replicas", ["jobs"], dict(StateChangelogTopics=[dict(Name="log", ReplicationFactor=9)])),
+        ("sized-changelog", ["jobs"], {"StateChangelogTopics": [{"Name": "log", "Partitions": 3}]}),
+        ("mismatched-changelog", ["jobs"], {"StateChangelogTopics": [{"Name": "wide"}]}),
+        ("unwritten-repartition", [], {"RepartitionSourceTopics": [{"Name": "shuffle"}]}),
+        ("too-many-replicas", ["jobs"], {"StateChangelogTopics": [{"Name": "log", "ReplicationFactor": 9}]}),
     ):
         yield f"join {group}", ask(STREAMS, 1, **streams_join(group, *topics, **subtopology))
         yield f"describe {group}", ask("StreamsGroupDescribe", 1, GroupIds=[group])
-    member = await_assignment(broker.admin, STREAMS, streams_join("app", "wide", StateChangelogTopics=[dict(Name="app-log")]))
+    member = await_assignment(
+        broker.admin, STREAMS, streams_join("app", "wide", StateChangelogTopics=[{"Name": "app-log"}])
+    )
     yield "a created changelog", ask("StreamsGroupDescribe", 1, GroupIds=["app"], IncludeTopologyDescription=True)
     for epoch in (0, 1):
-        yield f"another topology at epoch {epoch}", ask(STREAMS, 1, **streams_join("app", "jobs", epoch=epoch) | dict(MemberId="second"))
+        yield (
+            f"another topology at epoch {epoch}",
+            ask(STREAMS, 1, **streams_join("app", "jobs", epoch=epoch) | {"MemberId": "second"}),
+        )
     yield "only one task list", ask(STREAMS, 1, **member, ActiveTasks=[])
-    yield "an unknown task", ask(STREAMS, 1, **member | NO_TASKS | dict(ActiveTasks=[dict(SubtopologyId="0", Partitions=[7])]))
+    yield (
+        "an unknown task",
+        ask(STREAMS, 1, **member | NO_TASKS | {"ActiveTasks": [{"SubtopologyId": "0", "Partitions": [7]}]}),
+    )
     yield "shutdown", ask(STREAMS, 1, **member, ShutdownApplication=True)
 
 
@@ -222,9 +262,11 @@ def answers(broker):
     admin.topics("wide", partitions=2)
     batch = raw.batch(b"".join(raw.record(b"job", delta) for delta in range(10)), 10)
     for _ in range(3):
-        admin.insist("Produce", 9, Acks=-1, TimeoutMs=30_000, TopicData=[dict(Name="jobs", PartitionData=[dict(Records=batch)])])
+        admin.insist(
+            "Produce", 9, Acks=-1, TimeoutMs=30_000, TopicData=[{"Name": "jobs", "PartitionData": [{"Records": batch}]}]
+        )
     admin.insist("FindCoordinator", 4, CoordinatorKeys=["classic"])
-    admin.insist("OffsetCommit", 8, GroupId="classic", Topics=[dict(Name="jobs", Partitions=[{}])])
+    admin.insist("OffsetCommit", 8, GroupId="classic", Topics=[{"Name": "jobs", "Partitions": [{}]}])
     await_assignment(admin, SHARE, share_join("share", "jobs"))
     await_assignment(admin, STREAMS, streams_join("streams", "jobs"))
     for part in (group_types, records, sessions, share_admin, heartbeats, topologies, settings):
