@@ -130,6 +130,15 @@ impl RunReport {
         if self.share_groups.is_some() { "accepted unchanged" } else { "read back in order and unchanged" }
     }
 
+    /// Labels the formatted count of reordered records. Share groups promise no order.
+    pub(super) fn order_result(&self, count: &str) -> String {
+        if self.share_groups.is_some() {
+            "order not checked".to_string()
+        } else {
+            format!("{count} reordered")
+        }
+    }
+
     /// Why the report is partial; `None` if it is complete.
     pub fn partial_reason(&self) -> Option<String> {
         let reasons = &self.partial_reasons;

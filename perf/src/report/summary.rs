@@ -191,12 +191,12 @@ fn check(out: &mut String, document: &RunReport) {
         }
         CheckVerdict::NotChecked if !check.is_incomplete() => "not read back".to_string(),
         _ => format!(
-            "{} read{}{others} · {} lost · {} duplicate · {} reordered · {} corrupt{incomplete}",
+            "{} read{}{others} · {} lost · {} duplicate · {} · {} corrupt{incomplete}",
             units::grouped(check.found.read),
             repeated_reads_note(document),
             units::grouped(check.found.lost),
             units::grouped(check.found.duplicate),
-            units::grouped(check.found.reordered),
+            document.order_result(&units::grouped(check.found.reordered)),
             units::grouped(check.found.corrupt),
         ),
     };

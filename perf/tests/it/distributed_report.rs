@@ -42,6 +42,16 @@ fn each_caveat_appears_only_when_it_applies() {
 }
 
 #[test]
+fn a_share_group_run_makes_no_claim_about_order() {
+    let mut run = sample_distributed::run(7);
+    assert!(outputs(&run).iter().all(|text| text.contains("order not checked")));
+    run.document.share_groups = None;
+    assert!(
+        outputs(&run).iter().all(|text| text.contains(" reordered") && !text.contains("order not checked"))
+    );
+}
+
+#[test]
 fn a_large_cluster_with_markup_in_its_texts_gives_a_safe_page() {
     let markup = "<img src=x>\u{1b}[2J".repeat(100);
     let mut run = sample_distributed::run(7);

@@ -225,7 +225,8 @@ pub(super) fn method(document: &RunReport) -> String {
         ("Durability", durability_words(document)),
         ("Data check", "Each record carries its producer and sequence number, and each batch a checksum. Every consumer \
              group must read every acknowledged record exactly once, in order and unchanged, including \
-             warm-up records. Reading an offset again after a rebalance is a redelivery, not a duplicate.".to_string()),
+             warm-up records. Reading an offset again after a rebalance is a redelivery, not a duplicate. \
+             A share group must accept every record, in any order.".to_string()),
         ("Validity", "A run is valid only if records were sent on schedule, the planned rate was reached, CPU steal \
              time was low and no request failed. Otherwise it is marked INVALID and the exit code is 6.".to_string()),
     ];

@@ -176,7 +176,7 @@ fn check_sentence(document: &RunReport) -> String {
     match check.verdict {
         CheckVerdict::Passed => format!(
             "{} passed: {} records sent, {} acknowledged, {} {}{}; \
-             {} lost, {} duplicate, {} reordered, {} corrupt.",
+             {} lost, {} duplicate, {}, {} corrupt.",
             term("Data check", "Data check"),
             count("sent", check.sent),
             count("acked", check.acked),
@@ -185,15 +185,15 @@ fn check_sentence(document: &RunReport) -> String {
             repeated_reads_note(document),
             count("lost", check.found.lost),
             count("duplicate", check.found.duplicate),
-            count("reordered", check.found.reordered),
+            document.order_result(&count("reordered", check.found.reordered)),
             count("corrupt", check.found.corrupt),
         ),
         CheckVerdict::Failed => format!(
-            "<strong>Data check failed</strong>: of {} acknowledged records {} were lost, {} duplicate, {} reordered, {} corrupt.",
+            "<strong>Data check failed</strong>: of {} acknowledged records {} were lost, {} duplicate, {}, {} corrupt.",
             count("acked", check.acked),
             count("lost", check.found.lost),
             count("duplicate", check.found.duplicate),
-            count("reordered", check.found.reordered),
+            document.order_result(&count("reordered", check.found.reordered)),
             count("corrupt", check.found.corrupt),
         ),
         CheckVerdict::NotChecked if check.is_incomplete() => format!(
