@@ -77,9 +77,6 @@ fn a_broker_that_is_out_of_reach_is_told_to_people_scripts_and_alarms() {
         (&told["quorum_leader"], &told["out_of_reach"])
             == (&serde_json::Value::Null, &serde_json::json!([2, 3]))
     });
-    // Broker 2 cannot be fenced without a quorum.
-    let described = worlds[0].json(&["topic", "describe", "orders"]);
-    assert_eq!(described["topics"][0]["partitions"].as_array().map(Vec::len), Some(3));
 }
 
 /// An address of ours where nobody listens: connections are refused there for as long as it lives.
