@@ -348,6 +348,6 @@ fn an_operator_can_raise_the_metadata_version_but_not_lower_it() {
         })
     };
     let (ok, invalid) = (ErrorCode::None, ErrorCode::InvalidUpdateVersion);
-    let unsupported = engine::controller::METADATA_VERSION_MAX.cast_signed() + 1;
+    let unsupported = i16::from(engine::controller::METADATA_VERSION_MAX) + 1;
     assert_eq!([2, 4, 4, 2, unsupported, -1].map(update), [ok, ok, ok, invalid, invalid, invalid]);
 }
