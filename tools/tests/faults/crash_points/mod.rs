@@ -152,7 +152,9 @@ fn touch(line: &mut Client) -> Result<(), Gone> {
         replication_factor: -1,
         ..Default::default()
     };
-    line.try_call(7, &create_topics::Request { topics: vec![topic], ..Default::default() })?;
+    let configs = vec![create_topics::Config { name: "flush.messages", value: Some("1000000") }];
+    let relaxed = create_topics::Topic { name: "touched-relaxed", configs, ..topic.clone() };
+    line.try_call(7, &create_topics::Request { topics: vec![topic, relaxed], ..Default::default() })?;
     for partition in [0, 1] {
         let frame = line.produce_frame(9, "touched", partition, -1, &crate::harness::batch(&[b"x"]));
         line.try_send(&frame)?;

@@ -108,6 +108,8 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("truncate dead", &[]),
     ("remove dead", &[]),
     ("replace scrub", &[(Stop, 1)]),
+    // The list of relaxed topics.
+    ("replace metadata", &[(First, 1)]),
 ];
 
 /// Steps that change nothing.
