@@ -152,7 +152,7 @@ fn touch(line: &mut Client) -> Result<(), Gone> {
         replication_factor: -1,
         ..Default::default()
     };
-    let configs = vec![create_topics::Config { name: "flush.messages", value: Some("1000000") }];
+    let configs = vec![create_topics::TopicConfig { name: "flush.messages", value: Some("1000000") }];
     let relaxed = create_topics::Topic { name: "touched-relaxed", configs, ..topic.clone() };
     line.try_call(7, &create_topics::Request { topics: vec![topic, relaxed], ..Default::default() })?;
     for partition in [0, 1] {
