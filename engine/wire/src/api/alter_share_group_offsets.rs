@@ -81,4 +81,3 @@ message! {
         0.. => error_message: Option<Cow<'a, str>>;
     }
 }
-

@@ -59,4 +59,3 @@ message! {
         0.. => error_message: Option<Cow<'a, str>>;
     }
 }
-

@@ -95,4 +95,3 @@ message! {
         0.. => error_message: Option<Cow<'a, str>>;
     }
 }
-

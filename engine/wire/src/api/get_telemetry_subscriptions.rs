@@ -45,4 +45,3 @@ message! {
 impl<'a> Message<'a> for Response<'a> {
     const KEY: ApiKey = ApiKey::GetTelemetrySubscriptions;
 }
-

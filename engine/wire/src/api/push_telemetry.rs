@@ -37,4 +37,3 @@ message! {
 impl Message<'_> for Response {
     const KEY: ApiKey = ApiKey::PushTelemetry;
 }
-

@@ -147,4 +147,3 @@ message! {
         0.. => delivery_count: i16;
     }
 }
-

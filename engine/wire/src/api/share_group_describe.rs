@@ -97,4 +97,3 @@ message! {
         0.. => partitions: Vec<i32>;
     }
 }
-

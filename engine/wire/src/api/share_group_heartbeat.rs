@@ -48,4 +48,3 @@ message! {
 impl<'a> Message<'a> for Response<'a> {
     const KEY: ApiKey = ApiKey::ShareGroupHeartbeat;
 }
-

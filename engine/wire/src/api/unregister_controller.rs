@@ -31,4 +31,3 @@ message! {
 impl<'a> Message<'a> for Response<'a> {
     const KEY: ApiKey = ApiKey::UnregisterController;
 }
-
