@@ -121,7 +121,8 @@ class Runs(HostsCase):
         self.assertLessEqual(abs(offsets[0] - offsets[1]), report["generator"]["clock_error_us"])
         self.assertLess(report["end_to_end_us"]["max"], 900e6, "the monotonic clocks are 1000 s apart")
         self.assertIn("clock error", output)
-        self.assertEqual(list(self.bed.root.glob("**/expanded")), [])
+        # Unlike glob, os.walk tolerates the brokers removing topic directories meanwhile.
+        self.assertEqual([path for path, _, files in os.walk(self.bed.root) if "expanded" in files], [])
         self.assertNotIn(self.topic, ringlog("topic", "list"))
 
     def test_deleted_records_are_lost(self):
