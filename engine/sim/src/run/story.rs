@@ -269,7 +269,7 @@ const TOO_BY_CLUSTER: [&str; 11] = [
     "damages",
 ];
 
-/// Counts that only seeds with a share group, a streams group or telemetry raise. A short search may draw none of them.
+/// Counts that only seeds with a share group, a streams group or telemetry raise.
 const BY_OPTIONAL_CLIENTS: [&str; 7] = [
     "share_acks",
     "redeliveries",
@@ -427,8 +427,7 @@ impl Story {
                 .contains(&name)
         };
         let least = |name: &str| match name {
-            name if BY_OPTIONAL_CLIENTS.contains(&name) => runs / 32,
-            name if is_rare(name) => runs / 8,
+            name if is_rare(name) || BY_OPTIONAL_CLIENTS.contains(&name) => runs / 8,
             _ => runs / 2,
         };
         let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < least(name));
