@@ -6,6 +6,9 @@
 //!
 //! The archives of 502ff03 hold three brokers, each with a replica of every partition. They add the topic `ledger`, with an
 //! aborted transaction between two committed ones, and the SCRAM user `alice`, who has a quota.
+//!
+//! The archives of 6fe3e52 hold one broker with two disks. Much of the topic `bulk` is in the journal backlog of both, the
+//! topic `relaxed` has one record, and the share group `workers` has accepted four of the ten records of `jobs`.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -112,5 +115,27 @@ fn a_cluster_of_format_version_2_opens_whole() {
         assert!(ringlog(broker, &["user", "list"]).contains("alice"), "{case}");
         assert!(ringlog(broker, &["quota", "list"]).contains("alice"), "{case}");
         brokers.into_iter().for_each(Process::stop);
+    });
+}
+
+#[test]
+fn a_broker_of_format_version_3_opens_whole() {
+    open_archives("6fe3e52", |data, case| {
+        let disks = format!("{0}/disk-1,{0}/disk-2", data.display());
+        let verified = Command::new(env!("CARGO_BIN_EXE_ringlog")).args(["log", "verify", &disks]).output();
+        assert!(verified.as_ref().is_ok_and(|output| output.status.success()), "{case}: {verified:?}");
+        let broker = Process::start(Path::new(&disks), "0", &SETTINGS);
+        check(&broker, case);
+        for partition in 0..8 {
+            let expected: String =
+                (0..150).map(|n| format!("{partition} {n} {}\n", "x".repeat(16_000))).collect();
+            let read = ringlog(&broker, &["consume", "-t", "bulk", "-p", &partition.to_string(), "-e"]);
+            assert!(read == expected, "{case}: partition {partition} of bulk differs");
+        }
+        assert_eq!(ringlog(&broker, &["consume", "-t", "relaxed", "-e"]), "unflushed\n", "{case}");
+        let is_first_start = std::fs::File::create_new(data.join("started")).is_ok();
+        let jobs = ringlog(&broker, &["consume", "-t", "jobs", "-g", "workers", "--share", "-n", "3"]);
+        assert_eq!(jobs, if is_first_start { "5\n6\n7\n" } else { "8\n9\n10\n" }, "{case}");
+        broker.stop();
     });
 }
