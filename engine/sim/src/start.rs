@@ -54,6 +54,7 @@ pub async fn recover_each<D: Disk>(
         &hosted,
         cores,
         |_| false,
+        |_| false,
         engine::shard::LossPolicy::Refuse,
         now,
     )

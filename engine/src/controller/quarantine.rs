@@ -5,9 +5,27 @@
 //! the loss.
 
 use super::eligible::exclude;
-use super::membership::{PARTITIONS_AT_ONCE, next_state};
+use super::membership::{BrokerRegistration, PARTITIONS_AT_ONCE, next_state};
 use crate::base::{NodeId, PartitionKey};
 use crate::metadata::{Image, MetadataRecord};
+
+/// Removes from a registration's `records` the elections of the broker's replicas that lack files. A sole replica stays
+/// in the ISR, so it leads again without the operator's consent once it can report a complete log.
+pub fn withhold_leadership(
+    records: &mut Vec<MetadataRecord>,
+    registration: &BrokerRegistration,
+    is_incomplete: impl Fn(PartitionKey) -> bool,
+) {
+    let (node, had_records) = (registration.node, !records.is_empty());
+    records.retain(|record| {
+        !matches!(record, MetadataRecord::PartitionChanged { key, state }
+            if state.leader == Some(node) && is_incomplete(*key))
+    });
+    // A whole batch was withheld. Ordinary elections give the remaining partitions their leader.
+    if had_records && records.is_empty() {
+        records.push(MetadataRecord::BrokerSession { node, session: registration.session });
+    }
+}
 
 /// The next changes that `node` must make before it registers; none once all are made.
 #[must_use]

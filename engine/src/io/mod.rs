@@ -368,6 +368,17 @@ pub trait Disk: Clone + 'static {
     async fn sync_dir(&self, dir: &FileName) -> DiskResult<()>;
     /// The entries of a directory, sorted by name; empty if it does not exist.
     async fn list(&self, dir: &FileName) -> DiskResult<Vec<DirEntry>>;
+    /// The length of each file, or `None` if it does not exist.
+    async fn lengths(&self, files: Vec<FileName>) -> DiskResult<Vec<Option<u64>>> {
+        let mut lengths = Vec::with_capacity(files.len());
+        for name in &files {
+            lengths.push(match self.open(name, Open::Existing).await {
+                Err(error) if error.fault == DiskFault::NotFound => None,
+                file => Some(self.len(&file?).await?),
+            });
+        }
+        Ok(lengths)
+    }
 
     /// Replaces a small file atomically and durably: after a crash it holds the old bytes or the
     /// new, never a mixture.

@@ -188,6 +188,12 @@ impl JournalRing {
         }
     }
 
+    /// Whether a file is active, or has frames that no checkpoint covers.
+    #[must_use]
+    pub fn is_in_use(&self, number: u32) -> bool {
+        self.active.iter().chain(&self.sealed).chain(&self.failed).any(|used| used.file.number == number)
+    }
+
     /// Whether any file is held.
     #[must_use]
     pub fn has_held(&self) -> bool {

@@ -1,11 +1,12 @@
 //! Broker-wide state shared by all cores.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, OnceLock};
 
 use uuid::Uuid;
 
-use crate::base::{CoreId, NodeId};
+use crate::base::{CoreId, NodeId, PartitionKey};
 use crate::config::{BrokerSettings, Listener};
 use crate::metadata::{Image, MoveIntent, Partition, ProgressFile, ReplicaKey, StartHistory};
 use crate::node::clients::ClientSecurity;
@@ -61,6 +62,8 @@ pub struct Node {
     pub abandoned_moves: Vec<MoveIntent>,
     /// The ID of the latest move between log directories that this process has proposed, or 0.
     pub latest_move: AtomicU64,
+    /// The replicas whose files were missing or too short at startup.
+    pub incomplete_at_start: OnceLock<BTreeSet<PartitionKey>>,
     /// The open share sessions.
     pub share_sessions: ShareSessions,
 }
@@ -80,6 +83,11 @@ impl Node {
     #[must_use]
     pub fn directory_of(&self, partition: &Partition) -> Uuid {
         partition.directory_on(self.id, &self.abandoned_moves)
+    }
+
+    /// Whether files of this broker's replica were missing or too short at startup.
+    pub(super) fn was_incomplete(&self, key: PartitionKey) -> bool {
+        self.incomplete_at_start.get().is_some_and(|keys| keys.contains(&key))
     }
 
     /// Whether this broker has several log directories, or still has replicas in a removed one.

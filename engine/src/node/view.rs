@@ -15,7 +15,7 @@
 use std::sync::atomic::Ordering;
 
 use super::process::{CoreDirect, Node};
-use crate::base::{CoreId, NodeId};
+use crate::base::{CoreId, NodeId, PartitionKey};
 use crate::metadata::{Image, Partition};
 
 /// The lowest core node id. Every valid `node.id` is below it.
@@ -141,6 +141,15 @@ impl ListenerView<'_> {
             .leader
             .filter(|leader| !self.is_unreachable(*leader))
             .map_or(-1, |leader| self.replica(partition, leader))
+    }
+
+    /// Like [`Self::leader`], but −1 if a standalone broker holds the partition offline because files are missing. A
+    /// cluster records that in the metadata.
+    #[must_use]
+    pub fn serving_leader(&self, key: PartitionKey, partition: &Partition) -> i32 {
+        let is_offline =
+            self.node.incarnation.is_nil() && !self.node.read_only && self.node.was_incomplete(key);
+        if is_offline { -1 } else { self.leader(partition) }
     }
 
     /// Maps replicas of a partition to their advertised node ids.

@@ -71,6 +71,9 @@ pub(crate) struct Partition<D: Disk> {
     pub(crate) writes_lost: bool,
     /// Recovery found journal corruption that affects this partition. Reads are served and appends are rejected.
     pub(crate) quarantined: bool,
+    /// Files were missing or too short at startup. Nothing may change the replica until it is replaced. This is not
+    /// stored, so restoring the files is enough.
+    pub(crate) incomplete: bool,
     /// A worker is writing this partition's segment.
     pub(crate) writing: bool,
     pub(crate) quiesce: QuiesceState,
@@ -243,6 +246,7 @@ impl<D: Disk> Partition<D> {
             flush_failures: 0,
             writes_lost: false,
             quarantined: state.quarantined,
+            incomplete: false,
             writing: false,
             quiesce: QuiesceState::None,
             largest_extent_bytes: 0,
@@ -398,9 +402,14 @@ impl<D: Disk> Partition<D> {
         self.quarantined && self.role == Role::Follower
     }
 
+    /// Whether recovery found that records may be missing, so that the partition rejects appends.
+    pub(crate) fn lacks_records(&self) -> bool {
+        self.quarantined || self.incomplete
+    }
+
     /// Whether the partition is quarantined, is offline or has corrupt segments.
     pub(crate) fn is_unhealthy(&self) -> bool {
-        self.quarantined || self.offline || !self.corrupt_ranges.is_empty()
+        self.lacks_records() || self.offline || !self.corrupt_ranges.is_empty()
     }
 
     /// Updates the log state for a batch that was added to the open journal frame. `header` already has its offset and

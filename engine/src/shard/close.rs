@@ -82,7 +82,10 @@ impl<D: Disk> Shard<D> {
                 {
                     inner.env.signals.ticked.wait().await
                 }
-                Ok(false) if self.stats().backlog_bytes > 0 => {
+                Ok(false)
+                    if self.stats().backlog_bytes > 0
+                        && inner.table.borrow().iter().any(|p| !p.incomplete && !p.deferred.is_empty()) =>
+                {
                     result?;
                     tracing::error!(
                         core = inner.env.core.0,
@@ -130,7 +133,11 @@ impl<D: Disk> Shard<D> {
             let table = self.inner.table.borrow();
             // Skip quiesced partitions: their data is already in segments, and their lock may never be released.
             let unsealed = |p: &Partition<D>| {
-                !p.segment.sealed && !p.offline && !p.is_quiesced() && !p.is_quarantined_follower()
+                !p.segment.sealed
+                    && !p.offline
+                    && !p.is_quiesced()
+                    && !p.is_quarantined_follower()
+                    && !p.incomplete
             };
             let unsealed_slot = |(slot, p): (usize, &Option<Box<_>>)| {
                 p.as_deref().is_some_and(unsealed).then_some(slot as u32)

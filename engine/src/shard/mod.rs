@@ -74,6 +74,7 @@
 //! | `stats` | Collects the counters and gauges of all components |
 //! | `tasks` | Starts a shard's background tasks |
 //! | `transfer` | Helpers for writing several buffers to consecutive file positions without allocating, and for yielding |
+//! | `inventory` | Records which files must exist, and checks a directory before recovery |
 //! | `recovery` | Rebuilds a shard from its checkpoints and journal at startup |
 
 mod api;
@@ -95,6 +96,7 @@ mod files;
 mod health;
 mod host;
 mod invariants;
+mod inventory;
 mod journal;
 mod open;
 mod quiesce;
@@ -141,6 +143,8 @@ pub(crate) use host::file_copy::{CopyPhase, FileCopyError, FileLengths, FilesVer
 pub use host::hand_over::{PartitionHandover, QuiescedPartition};
 pub use host::hosting::WithdrawnReplica;
 pub use host::state::PartitionHost;
+pub use inventory::check::{check_directory, reset_inventory};
+pub use inventory::discrepancy::{DISCREPANCY_REMEDY, Discrepancy, DiscrepancyKind};
 pub use journal::frame_times::{FRAMES_KEPT, FrameTimes};
 pub use journal::state::Journal;
 pub use journal::ticket::{Offline, Ticket};

@@ -21,7 +21,7 @@ impl<D: Disk> Shard<D> {
         for partition in table.unhealthy_partitions() {
             stats.corrupt_ranges += partition.corrupt_ranges.as_slice().len() as u64;
             stats.corrupt_bytes += partition.corrupt_ranges.bytes();
-            stats.partitions_quarantined += u64::from(partition.quarantined);
+            stats.partitions_quarantined += u64::from(partition.lacks_records());
             stats.partitions_offline += u64::from(partition.offline);
         }
         self.inner.space.fill_space_stats(&mut stats);

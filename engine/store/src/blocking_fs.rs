@@ -129,6 +129,18 @@ pub(crate) fn list(root: &Path, dir: &FileName) -> io::Result<Vec<DirEntry>> {
     Ok(found)
 }
 
+/// The length of each file that exists. Paths are resolved from `root`, so its depth adds no cost per file.
+pub(crate) fn lengths(root: &Path, files: &[FileName]) -> io::Result<Vec<Option<u64>>> {
+    let root = fs::File::open(root)?;
+    let length =
+        |name: &FileName| match rustix::fs::statat(&root, name.as_str(), rustix::fs::AtFlags::empty()) {
+            Ok(stat) => Ok(Some(stat.st_size as u64)),
+            Err(rustix::io::Errno::NOENT | rustix::io::Errno::NOTDIR) => Ok(None),
+            Err(error) => Err(error.into()),
+        };
+    files.iter().map(length).collect()
+}
+
 /// Whether a directory entry may be a component of a [`FileName`].
 fn is_ours(name: &str) -> bool {
     !name.starts_with('.')

@@ -547,6 +547,12 @@ impl Disk for RingDisk {
         self.run_blocking(DiskOp::List, dir, move || blocking_fs::list(&root, &name)).await
     }
 
+    async fn lengths(&self, files: Vec<FileName>) -> DiskResult<Vec<Option<u64>>> {
+        let Some(first) = files.first().cloned() else { return Ok(Vec::new()) };
+        let root = self.inner.root.clone();
+        self.run_blocking(DiskOp::List, &first, move || blocking_fs::lengths(&root, &files)).await
+    }
+
     async fn replace(&self, name: &FileName, bytes: Vec<u8>) -> DiskResult<()> {
         let number = self.inner.next_temporary.replace(self.inner.next_temporary.get() + 1);
         let path = self.path(name);

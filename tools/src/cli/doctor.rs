@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use engine::config::exposure::exposures;
+use engine::shard::DISCREPANCY_REMEDY;
 use perf::color::{VerdictStyle, paint};
 use perf::report::units;
-use rustix::fs::{Mode, OFlags, open, statvfs, unlink};
+use rustix::fs::{FlockOperation, Mode, OFlags, flock, open, statvfs, unlink};
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
 use store::file_system::{Mount, lacks_fallocate};
@@ -161,6 +162,7 @@ fn findings(args: &DoctorArgs, config: &server::Config) -> Vec<Finding> {
         // The directories of a configuration file often belong to another user.
         all.extend(disk(&dir, args.config.is_none() || args.data.contains(&dir)));
     }
+    all.extend(stored_files(directories(args, config)));
     all.push(clocksource(&line("/sys/devices/system/clocksource/clocksource0/current_clocksource")));
     let governor = line("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor");
     if !governor.is_empty() {
@@ -182,6 +184,41 @@ fn findings(args: &DoctorArgs, config: &server::Config) -> Vec<Finding> {
         fix: "",
     });
     all
+}
+
+/// Runs the inventory check of a start, if a broker has used the directories.
+fn stored_files(mut dirs: Vec<PathBuf>) -> Option<Finding> {
+    dirs.retain(|dir| crate::log::is_data_dir(dir));
+    if dirs.is_empty() {
+        return None;
+    }
+    let is_locked = |dir: &PathBuf| {
+        fs::File::open(dir.join("lock"))
+            .is_ok_and(|lock| flock(lock, FlockOperation::NonBlockingLockShared).is_err())
+    };
+    let checked = if dirs.iter().any(is_locked) {
+        Err(anyhow::anyhow!("the broker is running"))
+    } else {
+        let list: Vec<_> = dirs.iter().map(|dir| dir.to_string_lossy()).collect();
+        crate::log::missing_files(Path::new(&list.join(",")))
+    };
+    let (current, severity, fix) = match checked.as_deref() {
+        Ok([]) => ("complete".to_owned(), Severity::Fatal, ""),
+        Ok([only]) => (only.clone(), Severity::Fatal, DISCREPANCY_REMEDY),
+        Ok([first, rest @ ..]) => {
+            (format!("{first}, and {} more", rest.len()), Severity::Fatal, DISCREPANCY_REMEDY)
+        }
+        Err(error) => (format!("not checked: {error}"), Severity::Note, ""),
+    };
+    let passed = checked.is_ok_and(|found| found.is_empty());
+    Some(Finding {
+        condition: "stored files",
+        required: "complete".to_owned(),
+        current,
+        severity,
+        passed,
+        fix,
+    })
 }
 
 fn kernel(release: &str) -> Finding {

@@ -32,13 +32,18 @@ pub(super) fn read_small(path: &Path) -> anyhow::Result<Vec<u8>> {
     Ok(fs::read(path)?)
 }
 
+/// Whether a broker has stored partitions in a directory. Any one of these entries may have been lost.
+pub(crate) fn is_data_dir(dir: &Path) -> bool {
+    ["cores", "inventory", "topics"].iter().any(|name| dir.join(name).is_dir())
+}
+
 /// Identifies a broker's comma-separated data directories, and warns about those that the list omits.
 pub(super) fn data_dirs(list: &Path) -> anyhow::Result<StoredDirs> {
     let dirs = StoredDirs::identify(list)?;
     for (dir, id) in &dirs.all {
         let invalid =
             |name| format!("{} is not an initialized data directory: cannot read {name}", dir.display());
-        fs::read_dir(dir.join("cores")).with_context(|| invalid("cores/"))?;
+        anyhow::ensure!(is_data_dir(dir), invalid("cores/"));
         id.with_context(|| invalid("node.json"))?;
     }
     for dir in &dirs.omitted {
@@ -53,6 +58,9 @@ pub(super) fn data_dirs(list: &Path) -> anyhow::Result<StoredDirs> {
 /// The number and directory of each core, in order.
 pub(super) fn core_dirs(root: &Path) -> anyhow::Result<Vec<(u16, PathBuf)>> {
     let mut found = Vec::new();
+    if !root.join("cores").try_exists()? {
+        return Ok(found);
+    }
     for entry in fs::read_dir(root.join("cores"))? {
         let entry = entry?;
         if let Ok(core) = entry.file_name().to_string_lossy().parse() {

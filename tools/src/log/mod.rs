@@ -30,7 +30,9 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+pub(crate) use files::is_data_dir;
 use lines::LinePrinter;
+pub(crate) use verify::data_dir::missing_files;
 
 use crate::cli::output::OutputArgs;
 

@@ -2,6 +2,8 @@
 
 #[path = "corruption/fixture.rs"]
 mod fixture;
+#[path = "corruption/missing_files.rs"]
+mod missing_files;
 #[path = "corruption/only_copy.rs"]
 mod only_copy;
 

@@ -29,6 +29,7 @@ mod frames_in_flight;
 mod full_disk;
 mod fuzz;
 mod hand_over;
+mod inventory;
 mod joined_extents;
 mod lanes;
 mod large_batches;

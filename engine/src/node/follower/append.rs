@@ -148,6 +148,12 @@ impl<R: Runtime> Follower<R> {
         if self.repair.refuses_replication(key, epoch) {
             return REFUSED;
         }
+        if self.shard.replica_log().is_incomplete(key) {
+            if self.is_registered_leader(peer, key) {
+                self.repair.rebuild_incomplete(request);
+            }
+            return REFUSED;
+        }
         let closed = match request.mode {
             ReplicateMode::ClosedSegment(until) if self.shard.copier().may_copy_closed(key) => Some(until),
             _ => None,

@@ -24,7 +24,7 @@ use super::state::BrokerLiveness;
 use crate::base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
 use crate::controller::{
     BrokerRegistration, completes_fencing, fence_records, preferred_leader_records, quarantine_records,
-    register_records,
+    register_records, withhold_leadership,
 };
 use crate::io::Runtime;
 use crate::metadata::{Image, read_unflushed};
@@ -136,6 +136,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                     register_records(catalog.image(), &registration, may_be_incomplete, |node| {
                         self.is_broker_available(node)
                     });
+                withhold_leadership(&mut records, &registration, |key| self.context.node.was_incomplete(key));
                 records
                     .extend(crate::metadata::cluster_name::initial_record(catalog.image(), catalog.broker()));
                 records.extend(directories);

@@ -1,10 +1,10 @@
-//! Rebuilds a replica that is corrupt beyond repair in place, or stale: it may have missed tombstones or
-//! transaction markers.
+//! Rebuilds a replica that is corrupt beyond repair in place, lacks files, or is stale: it may have missed tombstones
+//! or transaction markers.
 //!
 //! 1. An in-sync peer reads its whole log from disk and reports that it is intact.
 //! 2. For a corrupt replica, one metadata change makes that peer the leader and removes the replica from the ISR.
 //!    A stale replica skips this step: it already lags behind that leader, and a new epoch would restart the rebuilds
-//!    of other followers.
+//!    of other followers. A replica that lacks files left the ISR when its broker registered.
 //! 3. The replica discards its log and catches up like a new replica.
 //!
 //! Without step 1, two replicas that are corrupt in different places could destroy the only copy of a record. The whole
@@ -33,6 +33,7 @@ use crate::shard::{FetchError, ReplicaOffsets};
 enum RebuildCause {
     Corrupt(ReplicaRebuild),
     Stale { leader_log_start: Offset },
+    Incomplete { leader_log_start: Offset },
 }
 
 impl<R: Runtime> ReplicaRepair<R> {
@@ -73,6 +74,17 @@ impl<R: Runtime> ReplicaRepair<R> {
                 }
                 Err(ReplicateResult::Refused)
             }
+        }
+    }
+
+    /// Replaces a replica that lacks files, once no election can choose it and the leader is known to be intact.
+    pub(in crate::node) fn rebuild_incomplete(self: &Rc<Self>, request: &ReplicatePartition) {
+        let ReplicatePartition { key, epoch, log_start, .. } = *request;
+        let catalog = self.context.catalog();
+        let has_left =
+            catalog.image().partition(key).is_some_and(|state| !state.is_eligible(self.context.node.id));
+        if has_left && self.ensure_leader_intact(request) {
+            self.start_rebuild(key, epoch, RebuildCause::Incomplete { leader_log_start: log_start });
         }
     }
 
@@ -234,6 +246,9 @@ impl<R: Runtime> ReplicaRepair<R> {
         let (start, reason) = match cause {
             RebuildCause::Stale { leader_log_start } => {
                 (leader_log_start, "it may have missed tombstones or transaction markers")
+            }
+            RebuildCause::Incomplete { leader_log_start } => {
+                (leader_log_start, "some of its files are missing")
             }
             RebuildCause::Corrupt(rebuild) => {
                 let has_left = self.metadata.change_metadata_confirmed(

@@ -31,7 +31,10 @@ impl<R: Runtime> ReplicaManager<R> {
         for entry in catalog.topics() {
             for key in self.context.own_partitions(entry) {
                 let state = &entry.topic.partitions[key.index as usize];
-                if state.replicas.len() > 1 || has_peers && self.shard.replica_log().is_quarantined(key) {
+                if state.replicas.len() > 1
+                    || self.is_held_offline(key)
+                    || has_peers && self.shard.replica_log().is_quarantined(key)
+                {
                     if !planted(Bug::ShowAllAfterRestart) {
                         self.shard.replica_log().reset_high_watermark(key);
                     }
@@ -42,6 +45,11 @@ impl<R: Runtime> ReplicaManager<R> {
                 }
             }
         }
+    }
+
+    /// Whether missing files keep a replica from leading. A read-only broker serves what remains of it.
+    fn is_held_offline(&self, key: PartitionKey) -> bool {
+        !self.context.node.read_only && self.shard.replica_log().is_incomplete(key)
     }
 
     /// Whether this incarnation of the broker is registered and unfenced. Until then it leads no replicated partition.
@@ -62,6 +70,9 @@ impl<R: Runtime> ReplicaManager<R> {
         let epoch = state.leader_epoch;
         if let Some(unclean) = state.unclean_epoch {
             self.shard.replica_log().discard_stored_high_watermark(key, unclean);
+        }
+        if self.is_held_offline(key) {
+            return self.step_down(key, epoch);
         }
         if state.replicas.len() == 1 {
             self.leaders.borrow_mut().remove(&key);
@@ -245,10 +256,12 @@ impl<R: Runtime> ReplicaManager<R> {
             && matches!(self.shard.checkpointer().checkpoint_both().await, Ok(true))
     }
 
-    /// This core's replicas that may have lost records to corruption.
+    /// This core's replicas that may have lost records to corruption or with missing files.
     pub(in crate::node) fn incomplete_partitions(&self) -> Vec<PartitionKey> {
         let may_be_incomplete = |key: &PartitionKey| {
-            self.may_have_lost_records.get() || self.shard.replica_log().is_quarantined(*key)
+            self.may_have_lost_records.get()
+                || self.shard.replica_log().is_quarantined(*key)
+                || self.is_held_offline(*key)
         };
         let catalog = self.context.catalog();
         let own = catalog.topics().flat_map(|entry| self.context.own_partitions(entry));

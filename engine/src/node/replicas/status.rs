@@ -48,6 +48,10 @@ impl<R: Runtime> ReplicaManager<R> {
     }
 
     pub(in crate::node) fn report_log(&self, key: PartitionKey) -> Option<LogReport> {
+        // The log end of an incomplete replica would win elections for records that it cannot serve.
+        if self.shard.replica_log().is_incomplete(key) {
+            return None;
+        }
         let ends = self.shard.replica_log().replica_offsets(key)?;
         Some(LogReport {
             leader_epoch: self.shard.table().leader_epoch(key)?,

@@ -120,9 +120,13 @@ fn page(
 ) -> Vec<Partition> {
     let page = entry.topic.keyed().skip(from).take(limit);
     page.map(|(key, state)| Partition {
-        error_code: if state.leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable },
+        error_code: if view.serving_leader(key, state) >= 0 {
+            ErrorCode::None
+        } else {
+            ErrorCode::LeaderNotAvailable
+        },
         partition_index: key.index,
-        leader_id: view.leader(state),
+        leader_id: view.serving_leader(key, state),
         leader_epoch: state.leader_epoch.0,
         replica_nodes: view.replicas(state, &state.replicas),
         isr_nodes: view.replicas(state, &state.isr),

@@ -254,8 +254,12 @@ fn describe_topic(
 ) -> Topic<'static> {
     let partitions = entry.topic.keyed().map(|(key, state)| Partition {
         partition_index: key.index,
-        error_code: if view.leader(state) >= 0 { ErrorCode::None } else { ErrorCode::LeaderNotAvailable },
-        leader_id: view.leader(state),
+        error_code: if view.serving_leader(key, state) >= 0 {
+            ErrorCode::None
+        } else {
+            ErrorCode::LeaderNotAvailable
+        },
+        leader_id: view.serving_leader(key, state),
         leader_epoch: state.leader_epoch.0,
         replica_nodes: view.replicas(state, &state.replicas),
         isr_nodes: view.replicas(state, &state.isr),

@@ -128,6 +128,7 @@ pub(super) async fn boot<D: Disk>(
         directory_status: setup.directory_status.clone(),
         latest_move: 0.into(),
         telemetry: Arc::default(),
+        incomplete_at_start: Default::default(),
         share_sessions: Default::default(),
         log_dirs: setup.log_dirs(),
         abandoned_moves: abandoned_moves(setup, disk, &image).await?,
@@ -170,6 +171,8 @@ async fn prepare_directories<D: Disk>(
     let (catalog, policy) = (Catalog::new(image.clone(), node), loss_policy(node, image));
     // Every change to a partition raises its epoch, so a partition at epoch 0 has never changed cores.
     let never_moved = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
+    let has_other_copy =
+        |key| image.partition(key).is_some_and(|state| state.eligible().any(|other| other != node.id));
     for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks).skip(1) {
         if read_last_move(disk).await > Some(image.position().index) {
             return Err(BootError::OutdatedMetadata(dir.path.clone()));
@@ -178,17 +181,27 @@ async fn prepare_directories<D: Disk>(
     let mut all = Vec::new();
     for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
         let hosted: Vec<_> = catalog.hosted(node, dir.id).collect();
-        let (journals, report) =
-            match prepare_recovery(disk, &hosted, dir.cores, never_moved, policy, now).await {
-                Err(error) if dir.id != METADATA_DIRECTORY => {
-                    return Err(BootError::LogDir { path: dir.path.clone(), error });
-                }
-                prepared => prepared?,
-            };
+        let (journals, report) = match prepare_recovery(
+            disk,
+            &hosted,
+            dir.cores,
+            never_moved,
+            has_other_copy,
+            policy,
+            now,
+        )
+        .await
+        {
+            Err(error) if dir.id != METADATA_DIRECTORY => {
+                return Err(BootError::LogDir { path: dir.path.clone(), error });
+            }
+            prepared => prepared?,
+        };
         report.iter().for_each(|report| log_recovery(None, report, image));
         all.extend(journals);
     }
     assert_eq!(all.len(), usize::from(node.cores), "each open log directory needs a disk");
+    node.incomplete_at_start.get_or_init(|| all.iter().flat_map(CoreJournal::incomplete_replicas).collect());
     Ok(all)
 }
 

@@ -256,7 +256,7 @@ impl<D: Disk> Appender<D> {
         let open_is_empty = self.journal.frame(lane).is_empty();
         let bytes_before = self.journal.frame(lane).bytes();
         let partition = table.partition(slot).expect("by_key contains only hosted partitions");
-        if partition.offline || partition.quarantined {
+        if partition.offline || partition.lacks_records() {
             return Err(AppendError::Offline);
         }
         if let QuiesceState::Quiesced { since, .. } = partition.quiesce {

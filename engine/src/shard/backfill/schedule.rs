@@ -149,8 +149,9 @@ impl<D: Disk> Backfiller<D> {
     fn oldest_file(&self) -> Option<(u64, Vec<u32>)> {
         let (table, now) = (self.table.borrow(), self.clock.now().mono);
         let candidates = table.slots().iter().zip(0..).filter_map(|(partition, slot)| {
-            let partition =
-                partition.as_deref().filter(|p| !p.is_quiesced() && p.backfill_retry_at <= now)?;
+            let partition = partition
+                .as_deref()
+                .filter(|p| !p.is_quiesced() && !p.incomplete && p.backfill_retry_at <= now)?;
             Some((partition.deferred.as_slice().first()?.first.incarnation, slot))
         });
         let oldest = candidates.clone().map(|(file, _)| file).min()?;

@@ -112,7 +112,7 @@ impl<D: Disk> Backfiller<D> {
 
     fn first_range(&self, slot: u32) -> Option<(FileKey, DeferredRange)> {
         let mut table = self.table.borrow_mut();
-        let partition = table.partition(slot)?;
+        let partition = table.partition(slot).filter(|p| !p.incomplete)?;
         self.backlog.skip_expired(partition);
         let range = *partition.deferred.as_slice().first()?;
         Some((FileKey { partition: partition.key, base: range.segment, kind: SegmentFile::Log }, range))

@@ -1,7 +1,9 @@
 //! Selects which of a core's two checkpoints recovery starts from.
 
+use std::collections::BTreeMap;
+
 use super::format::{
-    CHECKPOINT_BYTES_MAX, Checkpoint, claimed_bytes, file_name, has_corrupt_version, is_newer,
+    CHECKPOINT_BYTES_MAX, Checkpoint, HEADER_BYTES, claimed_bytes, file_name, has_corrupt_version, is_newer,
 };
 use super::high_watermarks;
 use crate::base::CoreId;
@@ -17,8 +19,41 @@ pub(crate) struct NewestCheckpoint {
     pub(crate) may_be_older: bool,
     /// The other checkpoint was skipped because of an I/O error.
     pub(crate) other_unreadable: bool,
-    /// Why no checkpoint is left, if the [`LossPolicy`] tolerates that.
+    /// Why any of the core's partitions may lack records, if the [`LossPolicy`] tolerates that.
     pub(crate) loss: Option<RecoveryError>,
+    /// For each file that exists but is invalid, the length that its header claims.
+    pub(crate) invalid: [Option<u64>; 2],
+    /// The checkpoint's file and contents, until it is known to be durable.
+    unflushed: Option<(FileName, Vec<u8>)>,
+}
+
+impl NewestCheckpoint {
+    /// The previous process may have been killed before flushing this checkpoint, or its flush may have failed. The
+    /// next checkpoint overwrites the other file, so a power loss could otherwise destroy both.
+    pub(crate) async fn make_durable<D: Disk>(&mut self, disk: &D, core: CoreId) -> DiskResult<()> {
+        let Some((name, bytes)) = self.unflushed.take() else { return Ok(()) };
+        write_again(disk, &disk.open(&name, Open::Existing).await?, 0, &bytes).await?;
+        disk.sync_dir(&FileName::core_dir(core)).await
+    }
+}
+
+/// Reads the newest valid checkpoint of every core that has a directory.
+///
+/// # Errors
+/// See [`RecoveryError`].
+pub(crate) async fn read_checkpoints<D: Disk>(
+    disk: &D,
+    policy: LossPolicy,
+) -> Result<BTreeMap<CoreId, NewestCheckpoint>, RecoveryError> {
+    let mut found = BTreeMap::new();
+    for entry in disk.list(&FileName::new("cores")).await? {
+        if let Ok(number) = entry.name.base().parse()
+            && entry.is_dir
+        {
+            found.insert(CoreId(number), newest(disk, CoreId(number), policy).await?);
+        }
+    }
+    Ok(found)
 }
 
 /// Loads the newest valid checkpoint of a core.
@@ -33,8 +68,8 @@ pub(crate) async fn newest<D: Disk>(
     core: CoreId,
     policy: LossPolicy,
 ) -> Result<NewestCheckpoint, RecoveryError> {
-    let mut newest: Option<(Checkpoint, D::File, Vec<u8>)> = None;
-    let mut invalid = 0;
+    let mut newest: Option<(Checkpoint, FileName, Vec<u8>)> = None;
+    let mut invalid = [None; 2];
     let mut unreadable = None;
     let names = disk.list(&FileName::core_dir(core)).await?;
     for slot in 0..2 {
@@ -48,7 +83,7 @@ pub(crate) async fn newest<D: Disk>(
             Err(error) if error.fault == DiskFault::Io => {
                 tracing::error!(file = %name, %error, "failed to read a checkpoint; falling back to the other checkpoint file");
                 unreadable = Some(error);
-                invalid += 1;
+                invalid[slot as usize] = Some(0);
                 continue;
             }
             Err(error) => return Err(error.into()),
@@ -57,7 +92,7 @@ pub(crate) async fn newest<D: Disk>(
             Some(checkpoint)
                 if newest.as_ref().is_none_or(|(n, ..)| n.generation < checkpoint.generation) =>
             {
-                newest = Some((checkpoint, file, bytes));
+                newest = Some((checkpoint, name, bytes));
             }
             Some(_) => {}
             None if is_newer(&bytes) && (policy == LossPolicy::Refuse || !has_corrupt_version(&bytes)) => {
@@ -65,28 +100,26 @@ pub(crate) async fn newest<D: Disk>(
             }
             None => {
                 tracing::warn!(file = %name, "checkpoint is corrupt or incomplete; falling back to the other checkpoint file");
-                invalid += 1;
+                invalid[slot as usize] = Some(claimed_bytes(&bytes).unwrap_or(HEADER_BYTES as u64));
             }
         }
     }
     let Some((newest, file, bytes)) = newest else {
         let loss = unreadable
             .map(RecoveryError::from)
-            .or((invalid == 2).then_some(RecoveryError::NoCheckpoint(core)));
+            .or(invalid.iter().all(Option::is_some).then_some(RecoveryError::NoCheckpoint(core)));
         return match loss {
             Some(error) if !policy.tolerates(&error) => Err(error),
-            loss => Ok(NewestCheckpoint { loss, ..NewestCheckpoint::default() }),
+            loss => Ok(NewestCheckpoint { loss, invalid, ..NewestCheckpoint::default() }),
         };
     };
-    // Make this checkpoint durable: the previous process may have been killed before flushing it, or its flush may have
-    // failed. The next checkpoint overwrites the other file, so a power loss could otherwise destroy both.
-    write_again(disk, &file, 0, &bytes).await?;
-    disk.sync_dir(&FileName::core_dir(core)).await?;
     Ok(NewestCheckpoint {
         checkpoint: Some(newest),
-        may_be_older: invalid > 0,
+        may_be_older: invalid.iter().any(Option::is_some),
         other_unreadable: unreadable.is_some(),
         loss: None,
+        invalid,
+        unflushed: Some((file, bytes)),
     })
 }
 

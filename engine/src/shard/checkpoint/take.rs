@@ -4,6 +4,7 @@
 //! 2. Flush those files and their directory entries.
 //! 3. Overwrite the older of the two checkpoint files and flush it.
 //! 4. Free the journal files that the checkpoint covers and the backlog does not need.
+//! 5. Record the checkpoint in the inventory.
 //!
 //! If any step fails, the previous checkpoint remains valid.
 
@@ -19,6 +20,7 @@ use crate::log::names::SegmentFile;
 use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
 use crate::shard::health::causes::OfflineCause;
+use crate::shard::inventory::format::CheckpointVersion;
 use crate::shard::journal::ticket::Ticket;
 use crate::shard::transfer::yield_now;
 
@@ -132,7 +134,8 @@ impl<D: Disk> Checkpointer<D> {
             next_sequence,
             incarnation,
         };
-        add_journal_section(&mut out, self.journal.relaxed_position(covered), &self.backlog.listed_files());
+        let retained = self.backlog.listed_files();
+        add_journal_section(&mut out, self.journal.relaxed_position(covered), &retained);
         if planted(Bug::ReuseBeforeSegmentsAreDurable) {
             self.journal.release_checkpointed(covered);
             self.env.signals.files.notify();
@@ -161,10 +164,14 @@ impl<D: Disk> Checkpointer<D> {
             self.journal.release_checkpointed(if planted(Bug::TrimTooSoon) { Ticket::MAX } else { covered });
             self.env.stats().checkpoints += 1;
         }
+        let version = CheckpointVersion { incarnation, generation: head.generation };
+        let retained = retained.iter().map(|file| (file.number, file.incarnation)).collect();
+        self.journal.list_checkpoint(version, covered, retained);
         self.backlog.finish_checkpoint().await;
         self.journal.remove_failed_journals().await;
         self.env.signals.files.notify();
         self.env.signals.writer_wakeup.notify();
+        self.journal.save_inventory().await;
         Ok(())
     }
 

@@ -252,7 +252,7 @@ impl<D: Disk> Partition<D> {
     fn cleanable(&self, now: WallMs) -> Option<(PartitionKey, Cleanable, CleanLimits)> {
         // A task that is quiescing the partition polls once per tick. It would starve if an interrupted round could
         // restart immediately.
-        if self.quarantined || self.offline || self.flush_failed || self.pauses_compaction() {
+        if self.lacks_records() || self.offline || self.flush_failed || self.pauses_compaction() {
             return None;
         }
         let limits = CleanLimits::from(&*self.settings);

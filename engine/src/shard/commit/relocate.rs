@@ -119,6 +119,7 @@ impl<D: Disk> Committer<D> {
             at += frame.len() as u64;
         }
         self.env.disk.flush(&file).await?;
+        self.journal.list_active_file(lane).await;
         if self.health.has_lost_directory() {
             return Err(DiskError::found(DiskOp::Flush, FileName::core_dir(self.env.core)));
         }

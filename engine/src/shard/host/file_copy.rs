@@ -94,7 +94,11 @@ impl<D: Disk> PartitionHost<D> {
         let mut table = self.table.borrow_mut();
         let partition =
             table.slot(key).and_then(|slot| table.partition(slot)).ok_or(QuiesceError::UnknownPartition)?;
-        if partition.quarantined || partition.offline || partition.flush_failed || self.health.is_offline() {
+        if partition.lacks_records()
+            || partition.offline
+            || partition.flush_failed
+            || self.health.is_offline()
+        {
             return Err(QuiesceError::Offline);
         }
         partition.is_being_copied = true;

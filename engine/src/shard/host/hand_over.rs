@@ -56,17 +56,19 @@ impl<D: Disk> PartitionHost<D> {
             // A timed-out write may still complete and only this core knows about it, so it prevents the move.
             let dir = FileName::partition_dir(key);
             let no_timeouts = !self.recycler.has_timeouts_in(&dir);
-            table.partition(slot).filter(|partition| no_timeouts && !partition.quarantined).map(|partition| {
-                let mut state = partition.to_state();
-                state.generation += u32::from(!planted(Bug::MoveWithoutGeneration));
-                PartitionHandover {
-                    state,
-                    appended_totals: partition.appended_totals,
-                    leader_epoch: partition.leader_epoch,
-                    high_watermarks: (partition.role != Role::SoleReplica)
-                        .then(|| (partition.offsets.high_watermark(), partition.recovered_hw)),
-                }
-            })
+            table.partition(slot).filter(|partition| no_timeouts && !partition.lacks_records()).map(
+                |partition| {
+                    let mut state = partition.to_state();
+                    state.generation += u32::from(!planted(Bug::MoveWithoutGeneration));
+                    PartitionHandover {
+                        state,
+                        appended_totals: partition.appended_totals,
+                        leader_epoch: partition.leader_epoch,
+                        high_watermarks: (partition.role != Role::SoleReplica)
+                            .then(|| (partition.offsets.high_watermark(), partition.recovered_hw)),
+                    }
+                },
+            )
         };
         if handover.is_none() {
             self.quiescer.end_quiesce(slot);

@@ -31,6 +31,7 @@ impl<D: Disk> Journal<D> {
             self.begin_journal_deferred(file, first).await?;
         } else {
             self.begin_journal(file, first).await?;
+            self.list_active_file(lane).await;
         }
         Ok(true)
     }

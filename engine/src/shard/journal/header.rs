@@ -60,12 +60,12 @@ impl<D: Disk> Journal<D> {
         let Some((file, block)) = self.state(Lane::Relaxed).deferred_header.clone() else { return Ok(()) };
         let incarnation = self.incarnation(Lane::Relaxed);
         let written = self.env.disk.write_durably(&file, 0, block).await;
-        let mut state = self.state_mut(Lane::Relaxed);
         // The result is irrelevant if the lane has failed over to another file.
-        if incarnation == state.incarnation {
+        if incarnation == self.incarnation(Lane::Relaxed) {
             written?;
-            state.ring.unpin();
-            state.deferred_header = None;
+            self.state_mut(Lane::Relaxed).ring.unpin();
+            self.state_mut(Lane::Relaxed).deferred_header = None;
+            self.list_active_file(Lane::Relaxed).await;
         }
         Ok(())
     }

@@ -15,6 +15,7 @@ use crate::shard::buffer::state::WriteBuffer;
 use crate::shard::clock::state::ShardClock;
 use crate::shard::env::ShardEnv;
 use crate::shard::health::state::Health;
+use crate::shard::inventory::writer::InventoryWriter;
 use crate::shard::settings::CoreState;
 use crate::shard::space::state::SpaceMonitor;
 use crate::shard::table::state::PartitionTable;
@@ -74,6 +75,7 @@ pub struct Journal<D: Disk> {
     /// Wakes the task that flushes the relaxed lane.
     pub(super) flush_wakeup: Signal,
     pub(super) high_watermarks: RefCell<PendingHighWatermarks>,
+    pub(super) inventory: InventoryWriter,
 }
 
 /// One lane of the [`Journal`].
@@ -146,6 +148,7 @@ impl<D: Disk> Journal<D> {
             lane_change_waits: Cell::new(false),
             flush_wakeup: Signal::new(),
             high_watermarks: RefCell::default(),
+            inventory: InventoryWriter::new(env.core),
         })
     }
 

@@ -53,7 +53,7 @@ impl<D: Disk> Recovery<D> {
     }
 
     /// Whether an entry at `place` would be the next batch of its partition.
-    fn continues_log(&self, core: CoreId, place: &BatchPlacement) -> bool {
+    pub(super) fn continues_log(&self, core: CoreId, place: &BatchPlacement) -> bool {
         let Some(owner) = self.owner.get(&place.key) else { return false };
         if self.old_owner.get(&place.key).is_some_and(|old| *old != core) {
             return false;

@@ -1,13 +1,9 @@
 //! Restores the backlog. Its records are read only for partitions that change cores.
 
-use std::collections::BTreeSet;
-
-use super::error::{LossPolicy, RecoveryError};
-use super::replay::set_aside_name;
+use super::error::RecoveryError;
 use super::state::Recovery;
 use crate::base::{CoreId, Now};
-use crate::io::{Disk, DiskResult, FileName};
-use crate::journal::file_name;
+use crate::io::{Disk, DiskResult};
 use crate::partition::assignment::HostedPartition;
 use crate::partition::deferred::DeferredRanges;
 use crate::partition::stored::PartitionState;
@@ -17,24 +13,6 @@ use crate::shard::settings::CoreState;
 use crate::shard::space::admission::CRITICAL_FREE_BYTES;
 
 impl<D: Disk> Recovery<D> {
-    /// Checks that the retained journal files exist. A cluster member continues without them, and repairs their records
-    /// like those of a missing segment.
-    pub(super) async fn check_retained_files(&self, policy: LossPolicy) -> Result<(), RecoveryError> {
-        for (&core, checkpoint) in self.old_checkpoints.iter().filter(|(_, c)| !c.retained.is_empty()) {
-            let dir = FileName::core_dir(core);
-            let found: BTreeSet<_> =
-                self.disk.list(&dir).await?.into_iter().map(|entry| entry.name).collect();
-            let names = checkpoint.retained.iter().map(|file| dir.join(file_name(file.number)));
-            for file in names.filter(|file| !found.contains(file) && !found.contains(&set_aside_name(file))) {
-                if policy == LossPolicy::Refuse {
-                    return Err(RecoveryError::MissingBacklog(file));
-                }
-                tracing::error!(%file, "a retained journal file is missing; its records will be reported as corrupt");
-            }
-        }
-        Ok(())
-    }
-
     /// Retains the journal files that deferred ranges refer to. Call it after the replay, which determines the ranges
     /// that truncation and retention have left, and before the new checkpoints.
     pub(super) async fn restore_backlog(&self) -> Result<(), RecoveryError> {

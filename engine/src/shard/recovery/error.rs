@@ -3,6 +3,7 @@
 use crate::base::CoreId;
 use crate::io::{DiskError, DiskFault, FileName};
 use crate::journal::Lane;
+use crate::shard::inventory::discrepancy::{DISCREPANCY_REMEDY, Discrepancy};
 
 /// Why recovery failed. No data was changed, so the operator can restore files and start the broker again.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -12,8 +13,8 @@ pub enum RecoveryError {
     Disk(#[from] DiskError),
     /// Both checkpoints of a core are corrupt, so the contents of its segments are unknown.
     #[error(
-        "both checkpoints of core {} are corrupt: restore cores/{}/checkpoint-0 or -1 from a backup (`ringlog log verify` \
-         shows what the segments contain)",
+        "both checkpoints of core {} are corrupt: restore cores/{}/checkpoint-0 or -1 from a backup, or run `ringlog log \
+         salvage DIR` to rebuild them from the segments",
         .0.0, .0.0
     )]
     NoCheckpoint(CoreId),
@@ -35,16 +36,13 @@ pub enum RecoveryError {
     },
     /// Both the header and the first frame of a journal file are corrupt.
     #[error(
-        "the header and first frame of {0} are corrupt: restore the file from a backup, or move it away to \
-             start without the records stored only in that file"
+        "the header and first frame of {0} are corrupt: restore the file from a backup, or run `ringlog log salvage \
+         DIR` to continue without the records stored only in that file"
     )]
     JournalHeader(FileName),
-    /// A journal file of the backlog is missing. Backfill would make the loss of its records permanent.
-    #[error(
-        "{0} is missing, and holds records that are not in their segments yet: restore the file, or create an empty \
-         one to start without those records"
-    )]
-    MissingBacklog(FileName),
+    /// A file is missing, shortened or stale, and recovery would make the loss of its records permanent.
+    #[error("{0}: {remedy}", remedy = DISCREPANCY_REMEDY)]
+    Incomplete(Discrepancy),
     /// The disk cannot hold a second copy of the backlog of the partitions that change cores.
     #[error(
         "moving partitions between cores needs {} MiB of free space for their journal backlog, but only {} MiB are \
@@ -82,9 +80,10 @@ impl LossPolicy {
                 RecoveryError::Disk(error) => error.fault == DiskFault::Io,
                 RecoveryError::NoCheckpoint(_)
                 | RecoveryError::JournalGap { .. }
-                | RecoveryError::MissingBacklog(_)
                 | RecoveryError::JournalHeader(_) => true,
-                RecoveryError::NewerFormat(_) | RecoveryError::NoSpaceForBacklog { .. } => false,
+                RecoveryError::Incomplete(_)
+                | RecoveryError::NewerFormat(_)
+                | RecoveryError::NoSpaceForBacklog { .. } => false,
             }
     }
 }

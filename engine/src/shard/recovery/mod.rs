@@ -2,6 +2,7 @@
 //!
 //! | File | Purpose |
 //! |---|---|
+//! | `missing_files` | refuses, or takes replicas offline, if the inventory check finds a difference |
 //! | `ownership` | checks whether each core can recover independently |
 //! | `recover` | entry points; replays journals into segments |
 //! | `state` | the in-memory state of a recovery |
@@ -25,6 +26,7 @@ pub(super) mod coverage;
 pub(super) mod error;
 mod finish;
 pub(super) mod merge;
+mod missing_files;
 mod numbering;
 mod ownership;
 pub(super) mod read_frame;

@@ -8,30 +8,9 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
-use super::error::{LossPolicy, RecoveryError};
 use crate::base::{CoreId, PartitionKey};
-use crate::io::{Disk, FileName};
 use crate::partition::assignment::HostedPartition;
-use crate::shard::checkpoint::newest::{NewestCheckpoint, newest};
-
-/// Reads the newest valid checkpoint of every core that has a directory.
-///
-/// # Errors
-/// See [`RecoveryError`].
-pub(super) async fn read_checkpoints<D: Disk>(
-    disk: &D,
-    policy: LossPolicy,
-) -> Result<BTreeMap<CoreId, NewestCheckpoint>, RecoveryError> {
-    let mut found = BTreeMap::new();
-    for entry in disk.list(&FileName::new("cores")).await? {
-        if let Ok(number) = entry.name.base().parse()
-            && entry.is_dir
-        {
-            found.insert(CoreId(number), newest(disk, CoreId(number), policy).await?);
-        }
-    }
-    Ok(found)
-}
+use crate::shard::checkpoint::newest::NewestCheckpoint;
 
 /// Whether each core's checkpoint and journal contain all of its own partitions and no others. `never_moved` returns
 /// whether a partition is still on the core where it was created.
@@ -41,7 +20,7 @@ pub(super) fn can_recover_independently(
     cores: u16,
     never_moved: impl Fn(PartitionKey) -> bool,
 ) -> bool {
-    // The first start.
+    // The first start, or a loss of all shards that `missing_files` has handled.
     if checkpoints.is_empty() {
         return true;
     }

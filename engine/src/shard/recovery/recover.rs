@@ -11,10 +11,13 @@
 //! Cores recover their own journals in parallel and keep the resulting shard. This requires every partition to be
 //! stored with the core that owns it, which `ownership` checks. Otherwise all journals are first replayed together.
 
+use std::sync::Arc;
+
 use super::apply::FrameOrigin;
 use super::error::{LossPolicy, RecoveryError};
 use super::merge::JournalReader;
-use super::ownership::{can_recover_independently, read_checkpoints};
+use super::missing_files::check_files;
+use super::ownership::can_recover_independently;
 use super::read_frame::ReadFrame;
 use super::replay::{ReplayEnd, set_aside_name};
 use super::replay_file::SkippedBlocks;
@@ -25,8 +28,9 @@ use crate::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, WRITER_SHAR
 use crate::journal::{Lane, PerLane, file_number};
 use crate::partition::assignment::HostedPartition;
 use crate::shard::checkpoint::format::{CHECKPOINT_BYTES_MAX, file_name};
-use crate::shard::checkpoint::newest::{NewestCheckpoint, newest};
+use crate::shard::checkpoint::newest::{NewestCheckpoint, newest, read_checkpoints};
 use crate::shard::components::Shard;
+use crate::shard::inventory::replicas::IncompleteReplicas;
 
 /// Replayed batches are written to segments once they and the read buffers use more than 1/N of the pool.
 const REPLAY_SHARE: usize = 4;
@@ -39,9 +43,15 @@ pub struct CoreJournal {
     /// An earlier replay of all journals during this start found corrupt frames.
     had_corrupt_frames: bool,
     policy: LossPolicy,
+    incomplete: Arc<IncompleteReplicas>,
 }
 
 impl CoreJournal {
+    /// The replicas in this core's log directory whose files are missing or too short.
+    pub fn incomplete_replicas(&self) -> impl Iterator<Item = PartitionKey> {
+        self.incomplete.keys().copied()
+    }
+
     /// Whether this core may have lost records without a gap that reveals the loss.
     #[must_use]
     pub fn had_corrupt_frames(&self) -> bool {
@@ -60,25 +70,27 @@ pub async fn recover<D: Disk>(
     journal: CoreJournal,
     now: Now,
 ) -> Result<(Shard<D>, RecoveryReport), RecoveryError> {
-    let CoreJournal { core, newest: read, policy, .. } = journal;
-    let read = match read {
+    let CoreJournal { core, newest: read, policy, incomplete, .. } = journal;
+    let mut read = match read {
         Some(read) => read,
         None => newest(disk, core, policy).await?,
     };
+    read.make_durable(disk, core).await?;
     let own = hosted.filter(|partition| partition.core == core);
     let mut recovery = Recovery::assemble(disk, own, [(core, read)].into(), [core], policy, now).await?;
-    recovery.run(policy).await?;
+    recovery.run(policy, &incomplete).await?;
     let shard = recovery.shards.remove(&core).expect("recovery creates a shard for this core");
     Ok((shard, recovery.report))
 }
 
-/// Ensures that every core can recover independently, and returns one [`CoreJournal`] per core, in core order.
+/// Checks the directory against its inventory and ensures that every core can recover independently. Returns one
+/// [`CoreJournal`] per core, in core order.
 ///
 /// A partition may be stored with another core if the core count changed, the metadata moved it, or a checkpoint is
 /// corrupt. In that case the journals of all current and former cores are replayed together and a report is returned.
 ///
 /// `never_moved` returns whether a partition is certain to be on the core where it was created. It is called for
-/// partitions that are in no checkpoint.
+/// partitions that are in no checkpoint. `has_other_copy` returns whether another broker has every committed record.
 ///
 /// # Errors
 /// See [`RecoveryError`]. No data is lost, because the journals are kept until the new checkpoints are durable.
@@ -87,10 +99,15 @@ pub async fn prepare_recovery<D: Disk>(
     hosted: &[HostedPartition],
     cores: u16,
     never_moved: impl Fn(PartitionKey) -> bool,
+    has_other_copy: impl Fn(PartitionKey) -> bool,
     policy: LossPolicy,
     now: Now,
 ) -> Result<(Vec<CoreJournal>, Option<RecoveryReport>), RecoveryError> {
     let mut found = read_checkpoints(disk, policy).await?;
+    let incomplete = Arc::new(Box::pin(check_files(disk, &mut found, hosted, has_other_copy, policy)).await?);
+    for (&core, newest) in &mut found {
+        newest.make_durable(disk, core).await?;
+    }
     let all = (0..cores).map(CoreId);
     if can_recover_independently(&found, hosted, cores, never_moved) {
         let own = |core| CoreJournal {
@@ -98,22 +115,33 @@ pub async fn prepare_recovery<D: Disk>(
             newest: Some(found.remove(&core).unwrap_or_default()),
             had_corrupt_frames: false,
             policy,
+            incomplete: incomplete.clone(),
         };
         return Ok((all.map(own).collect(), None));
     }
     let mut recovery =
         Recovery::assemble(disk, hosted.iter().cloned(), found, all.clone(), policy, now).await?;
-    recovery.run(policy).await?;
+    recovery.run(policy, &incomplete).await?;
     let is_damaged = recovery.report.frames_corrupt > 0;
     Ok((
-        all.map(|core| CoreJournal { core, newest: None, had_corrupt_frames: is_damaged, policy }).collect(),
+        all.map(|core| CoreJournal {
+            core,
+            newest: None,
+            had_corrupt_frames: is_damaged,
+            policy,
+            incomplete: incomplete.clone(),
+        })
+        .collect(),
         Some(recovery.report),
     ))
 }
 
 impl<D: Disk> Recovery<D> {
-    async fn run(&mut self, policy: LossPolicy) -> Result<(), RecoveryError> {
-        self.check_retained_files(policy).await?;
+    async fn run(
+        &mut self,
+        policy: LossPolicy,
+        incomplete: &IncompleteReplicas,
+    ) -> Result<(), RecoveryError> {
         for watermark in self
             .old_checkpoints
             .values_mut()
@@ -127,8 +155,9 @@ impl<D: Disk> Recovery<D> {
         for core in self.old_checkpoints.keys().copied().collect::<Vec<_>>() {
             readers.push((core, self.open_journal(core, policy).await?));
         }
+        self.mark_incomplete(incomplete);
         for (core, reader) in readers {
-            self.replay(core, reader).await?;
+            self.replay(core, reader, policy).await?;
         }
         self.write_all().await?;
         if policy == LossPolicy::Preserve {
@@ -168,7 +197,12 @@ impl<D: Disk> Recovery<D> {
     }
 
     /// Replays one old core's journal.
-    async fn replay(&mut self, core: CoreId, mut reader: JournalReader<D>) -> Result<(), RecoveryError> {
+    async fn replay(
+        &mut self,
+        core: CoreId,
+        mut reader: JournalReader<D>,
+        policy: LossPolicy,
+    ) -> Result<(), RecoveryError> {
         let included = self.coverage[&core].up_to;
         self.lost_unflushed = PerLane::default();
         while let Some((lane, frame)) = reader.next().await? {
@@ -187,6 +221,7 @@ impl<D: Disk> Recovery<D> {
                             .high_watermarks()
                             .iter()
                             .for_each(|watermark| self.restore_high_watermark(watermark));
+                        self.check_extent_file(core, &entry, proven, policy).await?;
                         if proven || self.is_entry_complete(core, &entry).await? {
                             self.apply(origin, &entry, &chunks);
                         }
@@ -290,6 +325,7 @@ impl<D: Disk> Recovery<D> {
                 format!("core {} has lost a journal file or its newer checkpoint", core.0)
             }
             RecoveryError::JournalHeader(file) => format!("{file} is corrupt"),
+            RecoveryError::Incomplete(discrepancy) => discrepancy.to_string(),
             error => error.to_string(),
         };
         let partitions = self.report.partitions_quarantined.len();

@@ -9,6 +9,7 @@ use crate::base::{CoreId, Now};
 use crate::io::{Disk, DiskResult, FileName};
 use crate::journal::{LANE_GUARD_NAME, LanePosition, PerLane, file_number};
 use crate::shard::components::Shard;
+use crate::shard::inventory::format::ShardInventory;
 use crate::shard::settings::CoreState;
 
 /// Replaces both checkpoints of a removed core with empty ones that cover every frame up to `positions`.
@@ -34,9 +35,10 @@ pub(crate) async fn write_empty_checkpoints<D: Disk>(
     Ok(())
 }
 
-/// Deletes the journal files of a core whose checkpoints are empty. They must be deleted first, because without a
-/// checkpoint they would look like a journal with a gap at its start.
+/// Deletes the inventory and journal files of a core whose checkpoints are empty. They must be deleted first, because
+/// they would show that the checkpoints are missing.
 pub(crate) async fn remove_journal<D: Disk>(disk: &D, core: CoreId) -> DiskResult<()> {
+    ShardInventory::remove(disk, core).await?;
     let dir = FileName::core_dir(core);
     for entry in disk.list(&dir).await? {
         let name = entry.name.base();

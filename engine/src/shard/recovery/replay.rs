@@ -57,7 +57,7 @@ pub struct ReplayEnd {
     /// The highest sequence number in any frame or file header, including abandoned frames.
     pub(crate) sequence_max: u64,
     /// The sequence number of the last frame that is valid or covered by the checkpoint.
-    pub(super) sequence_reached: u64,
+    pub(crate) sequence_reached: u64,
     /// Whether a durable frame showed that acknowledged relaxed frames are missing after that one.
     has_lost_tail: bool,
     /// The maximum number of frames that fit in one file.
@@ -78,7 +78,7 @@ pub struct ReplayEnd {
     /// The highest sequence number known to be flushed, from flush marks or other evidence.
     pub(super) flush_mark: u64,
     /// The first error that the [`LossPolicy`] tolerated.
-    pub(super) loss: Option<RecoveryError>,
+    pub(crate) loss: Option<RecoveryError>,
 }
 
 impl ReplayEnd {

@@ -17,6 +17,8 @@ use crate::shard::checkpoint::format::Checkpoint;
 use crate::shard::checkpoint::newest::NewestCheckpoint;
 use crate::shard::cleaner::swap::recover_swaps;
 use crate::shard::components::Shard;
+use crate::shard::inventory::format::ShardInventory;
+use crate::shard::inventory::journaled::JournaledChanges;
 use crate::shard::settings::CoreState;
 
 /// A recovery in progress, either of one core or of all current and former cores.
@@ -55,6 +57,10 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) has_orphaned_states: bool,
     /// Why any partition may lack records, for each core whose recovery continued after such an error.
     pub(super) losses: BTreeMap<CoreId, RecoveryError>,
+    /// The length of each segment file that a replayed extent refers to, if it exists.
+    pub(super) extent_files: FxHashMap<FileName, Option<u64>>,
+    /// The journals that were read ahead to explain a missing file.
+    pub(super) journaled: JournaledChanges,
     pub(super) report: RecoveryReport,
 }
 
@@ -92,8 +98,9 @@ impl<D: Disk> Recovery<D> {
         now: Now,
     ) -> Result<Self, RecoveryError> {
         let (mut checkpoints, mut coverage, mut passed_over) = (BTreeMap::new(), BTreeMap::new(), 0);
-        let mut losses = BTreeMap::new();
+        let (mut losses, mut inventories) = (BTreeMap::new(), BTreeMap::new());
         for (core, newest) in old {
+            inventories.extend(ShardInventory::read(disk, core).await?.map(|inventory| (core, inventory)));
             losses.extend(newest.loss.map(|loss| (core, loss)));
             passed_over += u64::from(newest.other_unreadable);
             let checkpoint = newest.checkpoint.unwrap_or_default();
@@ -115,7 +122,12 @@ impl<D: Disk> Recovery<D> {
         let hosted: Vec<HostedPartition> = hosted.collect();
         let swaps = recover_swaps(disk, old.keys().copied(), &mut states, policy, &hosted).await?;
         let numbering = PerLane::from_fn(|lane| {
-            LaneNumbering::new(lane, old.values().filter_map(|checkpoint| lane_position(checkpoint, lane)))
+            // Lost files may be restored later, so their numbers must not be used again.
+            let lost = losses.keys().filter_map(|core| inventories.get(core)?.lane_limit(lane));
+            LaneNumbering::new(
+                lane,
+                old.values().filter_map(|checkpoint| lane_position(checkpoint, lane)).chain(lost),
+            )
         });
 
         let mut owner = FxHashMap::default();
@@ -145,7 +157,9 @@ impl<D: Disk> Recovery<D> {
                 checkpoint_generation: old.get(&core).map_or(0, |c| c.generation),
                 partitions,
             };
-            (core, Shard::assemble(disk.clone(), state, now))
+            let shard = Shard::assemble(disk.clone(), state, now);
+            shard.inner.journal.restore_inventory(inventories.remove(&core).unwrap_or_default().journals);
+            (core, shard)
         });
         Ok(Recovery {
             disk: disk.clone(),
@@ -166,6 +180,8 @@ impl<D: Disk> Recovery<D> {
             restored_from_journal: Vec::new(),
             has_orphaned_states: false,
             losses,
+            extent_files: FxHashMap::default(),
+            journaled: JournaledChanges::default(),
             report: RecoveryReport { unreadable_skipped: passed_over, ..RecoveryReport::default() },
         })
     }

@@ -143,6 +143,12 @@ impl<D: Disk> ReplicaLog<D> {
         self.table.borrow().by_key(key).is_some_and(|partition| partition.quarantined)
     }
 
+    /// Whether files of the replica were missing or too short at startup. Such a replica neither leads nor replicates.
+    #[must_use]
+    pub fn is_incomplete(&self, key: PartitionKey) -> bool {
+        self.table.borrow().by_key(key).is_some_and(|partition| partition.incomplete)
+    }
+
     /// The partitions that recovery quarantined and that wait for a leader.
     pub(crate) fn quarantined_followers(&self) -> Vec<PartitionKey> {
         let table = self.table.borrow();

@@ -27,7 +27,7 @@ impl<D: Disk> Retention<D> {
     }
 
     async fn apply_partition_retention(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
-        if self.table.borrow().by_key(key).is_some_and(|p| p.is_quarantined_follower()) {
+        if self.table.borrow().by_key(key).is_some_and(|p| p.is_quarantined_follower() || p.incomplete) {
             return Ok(());
         }
         // If compaction holds the lock, skip the partition until the next pass.

@@ -50,7 +50,7 @@ impl<D: Disk> Scrubber<D> {
     /// compaction.
     pub(crate) fn ranges_to_repair(&self) -> BTreeMap<PartitionKey, Vec<CorruptRange>> {
         let mut ranges: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for partition in self.table.borrow().unhealthy_partitions() {
+        for partition in self.table.borrow().unhealthy_partitions().filter(|p| !p.incomplete) {
             for range in partition.corrupt_ranges.as_slice() {
                 if range.end > partition.offsets.log_start() || partition.settings.cleanup.compacts() {
                     ranges.entry(partition.key).or_default().push(*range);

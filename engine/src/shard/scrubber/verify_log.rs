@@ -22,7 +22,7 @@ impl<D: Disk> Scrubber<D> {
                 if partition.leader_epoch != epoch {
                     return Err(FetchError::Moved);
                 }
-                if partition.quarantined
+                if partition.lacks_records()
                     || partition.offline
                     || partition.corrupt_ranges.after(log_start).is_some()
                 {

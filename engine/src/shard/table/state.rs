@@ -38,7 +38,7 @@ pub(crate) struct PartitionChanges {
 }
 
 pub(crate) fn accepts_segment_copy<D: Disk>(partition: &Partition<D>, epoch: LeaderEpoch) -> bool {
-    partition.role == Role::Follower && partition.leader_epoch == epoch && !partition.quarantined
+    partition.role == Role::Follower && partition.leader_epoch == epoch && !partition.lacks_records()
 }
 
 /// Holds the partitions of one core, indexed by key and by slot.

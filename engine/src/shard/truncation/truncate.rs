@@ -224,6 +224,8 @@ impl<D: Disk> Truncator<D> {
                 partition.to_state()
             };
             state.generation += 1;
+            // A quarantined replica may have segments beyond its log end.
+            let has_unlisted_files = state.quarantined;
             let (moves_backward, now) = (at < state.segments.end(), self.clock.now());
             match moves_backward {
                 true => state.segments.cut(at, None, now),
@@ -234,7 +236,10 @@ impl<D: Disk> Truncator<D> {
             state.aborted = Default::default();
             (state.index, state.open, state.sealed, state.cleaned) =
                 (IndexTail::new(at), Vec::new(), true, at);
-            self.install_partition_state(slot, state, epoch, |base| base < at || moves_backward).await
+            self.install_partition_state(slot, state, epoch, |base| {
+                base < at || moves_backward || has_unlisted_files
+            })
+            .await
         };
         let result = result.await;
         self.quiescer.end_quiesce(slot);

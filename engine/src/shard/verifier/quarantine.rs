@@ -301,7 +301,8 @@ impl<D: Disk> SegmentVerifier<D> {
             && partition.swap == SwapState::Idle
             && partition.written.find(range.segment).is_some_and(|s| s.base == range.segment)
             && partition.written.end_of(range.segment) > partition.offsets.log_start();
-        if !is_current || !partition.corrupt_ranges.add(range) {
+        // A stored range would outlast the return of a missing file.
+        if !is_current || partition.incomplete || !partition.corrupt_ranges.add(range) {
             return false;
         }
         self.env.stats().corruptions_found += 1;

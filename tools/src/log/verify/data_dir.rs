@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use engine::base::{CoreId, LeaderEpoch, Now, Offset, PartitionKey};
 use engine::io::FileName;
@@ -13,7 +13,8 @@ use engine::metadata::storage::{self, LogFileEnd};
 use engine::metadata::{Image, MoveIntent};
 use engine::partition::PartitionState;
 use engine::shard::{
-    CheckpointCoverage, JournalReader, LossPolicy, ReadFrame, RecoveryError, read_extent_blocks,
+    CheckpointCoverage, Discrepancy, DiscrepancyKind, JournalReader, LossPolicy, ReadFrame, RecoveryError,
+    check_directory, read_extent_blocks,
 };
 use futures_util::FutureExt;
 use store::ReadOnlyDisk;
@@ -46,18 +47,45 @@ pub(super) fn verify_data_dirs<W: Write>(
     report: &mut Report,
     out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
+    for (root, hosted) in assignments(list, report, out)? {
+        verify_data_dir(&root, &hosted, report, out)?;
+    }
+    Ok(())
+}
+
+/// Describes the missing, shortened and stale files in a stopped broker's comma-separated directories. Unlike
+/// `verify`, it reads no segment.
+pub(crate) fn missing_files(list: &Path) -> anyhow::Result<Vec<String>> {
+    let (mut all, mut out) = (Vec::new(), LinePrinter::new(std::io::sink(), false));
+    for (root, hosted) in assignments(list, &mut Report::default(), &mut out)? {
+        all.extend(discrepancies(&root, &hosted)?.iter().map(|found| format!("{}/{found}", root.display())));
+    }
+    Ok(all)
+}
+
+fn discrepancies(root: &Path, hosted: &BTreeSet<PartitionKey>) -> Result<Vec<Discrepancy>, RecoveryError> {
+    check_directory(&ReadOnlyDisk::new(root), hosted).now_or_never().expect("a read-only disk never waits")
+}
+
+/// Each directory, with the partitions that the metadata assigns to it.
+fn assignments<W: Write>(
+    list: &Path,
+    report: &mut Report,
+    out: &mut LinePrinter<W>,
+) -> anyhow::Result<Vec<(PathBuf, BTreeSet<PartitionKey>)>> {
     let dirs = data_dirs(list)?;
     let image = image(&dirs.metadata, report, out)?;
     let intents = MoveIntent::list(&ReadOnlyDisk::new(&dirs.metadata)).now_or_never();
     let intents = intents.expect("a disk that only reads never waits")?;
+    let mut all = Vec::new();
     for (root, id) in &dirs.all {
         let partitions = image.topics().flat_map(|topic| topic.keyed());
         let hosted = partitions.filter(|(_, state)| {
             dirs.node.is_none_or(|node| Some(state.directory_on(node, &intents)) == *id)
         });
-        verify_data_dir(root, &hosted.map(|(key, _)| key).collect(), report, out)?;
+        all.push((root.clone(), hosted.map(|(key, _)| key).collect()));
     }
-    Ok(())
+    Ok(all)
 }
 
 /// Checks the checkpoints, journals and segments of one directory.
@@ -104,6 +132,17 @@ fn verify_data_dir<W: Write>(
     let mut opener = SegmentOpener::default();
     for known in known.values() {
         verify_partition(root, known, &mut opener, report, out)?;
+    }
+    let found = match discrepancies(root, hosted) {
+        // Reported above.
+        Err(RecoveryError::NewerFormat(_)) => Vec::new(),
+        found => found?,
+    };
+    for Discrepancy { file, kind } in found {
+        // Reading a listed segment has already reported where it ends.
+        if kind == DiscrepancyKind::Unlisted || SegmentFile::parse(file.base()).is_none() {
+            report.damage(out, &disk.path(&file).display().to_string(), None, &format!("{file} {kind}"))?;
+        }
     }
     Ok(())
 }

@@ -19,6 +19,7 @@ mod swap;
 use std::io::Write;
 use std::path::Path;
 
+use super::files::is_data_dir;
 use super::lines::LinePrinter;
 pub(super) use report::Report;
 
@@ -29,7 +30,7 @@ pub(super) use report::Report;
 pub(super) fn verify<W: Write>(path: &Path, out: &mut LinePrinter<W>) -> anyhow::Result<Report> {
     let mut report = Report::default();
     let is_list = !path.exists() && path.to_string_lossy().contains(',');
-    if is_list || path.join("cores").is_dir() {
+    if is_list || is_data_dir(path) {
         data_dir::verify_data_dirs(path, &mut report, out)?;
     } else {
         partition::verify_directory(path, &mut report, out)?;

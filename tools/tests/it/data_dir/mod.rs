@@ -87,7 +87,7 @@ async fn run_shard(world: &World) -> Shard<SimDisk> {
 
 /// Copies every file of the simulated disk to a real directory.
 async fn export(disk: SimDisk, to: PathBuf) {
-    let mut dirs: Vec<FileName> = ["meta", "cores", "topics"].map(FileName::new).into();
+    let mut dirs: Vec<FileName> = ["meta", "inventory", "cores", "topics"].map(FileName::new).into();
     while let Some(dir) = dirs.pop() {
         fs::create_dir_all(to.join(dir.as_str())).expect("a writable directory");
         for entry in disk.list(&dir).await.expect("listed") {
@@ -178,6 +178,26 @@ fn damage_is_found_where_it_matters() {
     }
     let (_, report) = verify(dir.path());
     assert_eq!(report["partitions"], 0, "without metadata nothing is hosted: {report}");
+}
+
+#[test]
+fn verify_and_doctor_report_a_missing_cores_directory() {
+    let dir = data_dir(7, true);
+    let stored_files = || {
+        let mut doctor = std::process::Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let output =
+            doctor.args(["doctor", "--json", "--data"]).arg(dir.path()).output().expect("doctor runs");
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        let mut findings = report["findings"].as_array().expect("a list").iter();
+        findings.find(|finding| finding["condition"] == "stored files").expect("a finding")["current"]
+            .to_string()
+    };
+    assert_eq!(stored_files(), "\"complete\"");
+    for (lost, message) in [("cores", "cores/0 is missing"), ("inventory", ".log holds records")] {
+        fs::remove_dir_all(dir.path().join(lost)).expect("removed");
+        assert!(verify(dir.path()).0 > 0, "without {lost}");
+        assert!(stored_files().contains(message), "{}", stored_files());
+    }
 }
 
 #[test]

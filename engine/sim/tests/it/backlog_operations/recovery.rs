@@ -156,19 +156,27 @@ fn corrupt_and_unreadable_journal_blocks_are_quarantined_and_repaired() {
 }
 
 #[test]
-fn a_missing_retained_file_is_refused_until_it_is_replaced() {
-    let world = with_backlog(0, 1);
-    let file = FileName::new(oldest_retained(&world));
-    world.remove_file(file.as_str());
-    world.run(async move |w| {
-        let refused = recover(&w.disk(POOL), &placed(0), 1, w.now()).await.err();
-        assert_eq!(refused, Some(RecoveryError::MissingBacklog(file.clone())));
-        w.disk(POOL).replace(&file, Vec::new()).await.expect("created");
-        let shard = open(&w).await;
-        assert!(shard.read(key(0), Offset(3), 1, true).await.is_err());
-        assert!(scrub_and_repair(&w, &shard).await >= 2);
-        close(&w, &shard).await;
-    });
+fn a_lost_retained_file_is_refused_until_it_is_restored() {
+    for length in [None, Some(0), Some(100_000)] {
+        let world = with_backlog(0, 1);
+        let name = oldest_retained(&world);
+        let (file, original) = (FileName::new(&name), world.files(|other| other == name).remove(0).1);
+        match length {
+            Some(length) => world.edit_file(&name, |bytes| bytes.truncate(length)),
+            None => world.remove_file(&name),
+        }
+        world.run(async move |w| {
+            let refused = recover(&w.disk(POOL), &placed(0), 1, w.now()).await.err();
+            assert!(
+                matches!(&refused, Some(RecoveryError::Incomplete(lost)) if lost.file == file),
+                "{refused:?}"
+            );
+            w.disk(POOL).replace(&file, original).await.expect("restored");
+            let shard = open(&w).await;
+            assert_eq!(scrub_and_repair(&w, &shard).await, 0);
+            close(&w, &shard).await;
+        });
+    }
 }
 
 #[test]

@@ -1,0 +1,112 @@
+//! A replica that lacks files is copied again before it counts as in sync, and an only copy waits for its files.
+
+use engine::base::{Site, decide};
+use engine::io::{Disk, FileName};
+use engine::journal::file_name;
+use engine::shard::Checkpoint;
+
+use super::fixture::{TOPIC, await_isr, cluster, eventually, read_replica, replica, stop, write};
+use crate::cluster::{BROKERS, Cluster, WHOLE, id};
+
+fn with_records(replication_factor: i16) -> Cluster {
+    let cluster = cluster(replication_factor, "delete");
+    (0..3).for_each(|offset| assert_eq!(write(&cluster, "key", None), offset));
+    cluster
+}
+
+fn rename(cluster: &Cluster, machine: usize, from: &str, to: &str) {
+    let disk = cluster.universe.machine(machine).disk(sim::node::POOL_BYTES);
+    let (from, to) = (FileName::new(from), FileName::new(to));
+    cluster.universe.run_until(machine, async move {
+        disk.rename(&from, &to).await.unwrap();
+        disk.sync_all(&[]).await.unwrap();
+    });
+}
+
+fn assert_complete(cluster: &Cluster, machine: usize, last: i64) {
+    assert_eq!(
+        eventually(cluster, "read", || read_replica(cluster, machine, 0..=last)),
+        Vec::from_iter(0..=last)
+    );
+}
+
+#[test]
+fn deleting_a_directory_on_each_broker_in_turn_loses_nothing() {
+    for dir in ["topics", "cores"] {
+        let mut cluster = with_records(3);
+        for machine in 0..BROKERS {
+            stop(&mut cluster, machine);
+            cluster.universe.machine(machine).remove_file(dir);
+            cluster.start_all();
+            cluster.universe.pass(super::STEP);
+            await_isr(&cluster, BROKERS);
+        }
+        (0..BROKERS).for_each(|machine| assert_complete(&cluster, machine, 2));
+    }
+}
+
+#[test]
+fn a_partition_without_a_complete_replica_waits_for_its_files() {
+    for replication_factor in [1, 3] {
+        let mut cluster = with_records(replication_factor);
+        let hosts: Vec<_> =
+            (0..BROKERS).filter(|&machine| cluster.ends_on(machine, TOPIC).is_some()).collect();
+        for (from, to, has_leader) in [("topics", "moved", false), ("moved", "topics", true)] {
+            for &machine in &hosts {
+                stop(&mut cluster, machine);
+                rename(&cluster, machine, from, to);
+            }
+            cluster.start_all();
+            cluster.universe.pass(WHOLE * 3);
+            assert_eq!(cluster.leader(TOPIC).is_some(), has_leader);
+        }
+        assert_eq!(write(&cluster, "key", None), 3);
+        hosts.iter().for_each(|&machine| assert_complete(&cluster, machine, 3));
+    }
+}
+
+/// Kills the leader while offsets 0 to 3 are in its backlog. Returns its machine and the retained journal file.
+fn with_backlog(replication_factor: i16) -> (Cluster, usize, String) {
+    decide(Some(Box::new(|site| matches!(site, Site::DeferCopy | Site::HoldBackfill))));
+    let mut cluster = with_records(replication_factor);
+    write(&cluster, "key", None);
+    let victim = cluster.leader(TOPIC).unwrap();
+    let core = replica(&cluster, victim, TOPIC).0;
+    let dir = FileName::core_dir(core.id);
+    cluster
+        .universe
+        .run_until(victim, async move { core.shard.checkpointer().checkpoint_both().await.unwrap() });
+    // After a restart, only the backlog needs the file.
+    cluster.kill(victim);
+    cluster.start_all();
+    cluster.universe.pass(WHOLE);
+    cluster.kill(victim);
+    decide(None);
+    let files = cluster.universe.machine(victim).files(|name| name == dir.join("checkpoint-0").as_str());
+    let retained = Checkpoint::decode(&files[0].1).unwrap().retained[0];
+    (cluster, victim, dir.join(file_name(retained.number)).to_string())
+}
+
+#[test]
+fn a_cluster_member_keeps_its_only_copy_of_the_backlog() {
+    let (mut cluster, victim, file) = with_backlog(1);
+    rename(&cluster, victim, &file, "moved");
+    let start = cluster.starts_as(victim, id(victim));
+    let error =
+        cluster.universe.run_until(victim, async move { start.join().await.err() }).expect("a refusal");
+    assert!(error.contains(&file) && error.contains("ringlog log salvage"), "{error}");
+    cluster.kill(victim);
+    rename(&cluster, victim, "moved", &file);
+    cluster.start_all();
+    assert_complete(&cluster, victim, 3);
+}
+
+#[test]
+fn a_replica_without_its_backlog_is_copied_before_it_rejoins() {
+    let (mut cluster, victim, file) = with_backlog(3);
+    cluster.universe.machine(victim).remove_file(&file);
+    cluster.start_all();
+    cluster.universe.pass(WHOLE);
+    await_isr(&cluster, BROKERS);
+    assert_eq!(read_replica(&cluster, victim, 0..=3), Some(vec![0, 1, 2, 3]));
+}
