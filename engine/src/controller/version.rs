@@ -5,10 +5,12 @@
 //! broker to be reachable and to support the new version.
 
 use crate::base::NodeId;
-use crate::metadata::{ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, SHARE_GROUPS_LEVEL};
+use crate::metadata::{
+    ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL, SHARE_GROUPS_LEVEL,
+};
 
 /// The latest metadata version that this build reads.
-pub const METADATA_VERSION_MAX: u8 = SHARE_GROUPS_LEVEL;
+pub const METADATA_VERSION_MAX: u8 = RECOVERY_LEVEL;
 
 /// The cluster's metadata version.
 #[must_use]

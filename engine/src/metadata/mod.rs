@@ -79,7 +79,8 @@ pub use offline::{StoredMetadata, has_journals, replace_metadata};
 pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};
 pub use record::{
-    ConfigResource, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, MetadataRecord, SHARE_GROUPS_LEVEL,
+    ConfigResource, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL,
+    SHARE_GROUPS_LEVEL,
 };
 pub use starts::StartHistory;
 pub use topics::{BrokerPartitionCounts, Partition, Topic, folded};

@@ -92,6 +92,9 @@ pub const DIRECTORIES_LEVEL: u8 = 6;
 /// The metadata version that introduces share groups, streams groups and client telemetry.
 pub const SHARE_GROUPS_LEVEL: u8 = 7;
 
+/// The metadata version that introduces the records for recovery from replaced and restored directories.
+pub const RECOVERY_LEVEL: u8 = 8;
+
 /// The feature whose level says which records every broker can read.
 pub const METADATA_VERSION: &str = "ringlog.metadata.version";
 
