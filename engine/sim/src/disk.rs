@@ -5,7 +5,6 @@
 //! Before and after each operation that changes the disk the machine may stop.
 
 use std::cell::RefCell;
-use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,8 +16,9 @@ use engine::io::{
 
 use crate::descriptor::Descriptor;
 use crate::faults::{Buggify, CrashPoint, IoOutcome, LONG_DELAY_EVERY, SilentFault, StepSide, delay_us};
+pub use crate::file::File;
 use crate::in_flight::InFlightGuard;
-use crate::inode::{Inode, InodeRef, Write, WriteMode};
+use crate::inode::{Inode, Write, WriteMode};
 use crate::memory::check_transfer;
 pub use crate::memory::{Buf, Chunk};
 use crate::storage::NameError;
@@ -46,23 +46,8 @@ struct Inner {
     pool: Rc<Credits>,
 }
 
-/// An open file.
-#[derive(Clone)]
-pub struct File {
-    name: Rc<FileName>,
-    inode: InodeRef,
-    /// Counts it among the segment files, if it is one.
-    _descriptor: Option<Rc<Descriptor>>,
-}
-
 /// Segment files that a shard keeps open where a world does not say.
 const FILES_MAX: usize = 512;
-
-impl fmt::Debug for File {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "File({})", self.name)
-    }
-}
 
 impl SimDisk {
     pub(crate) fn new(world: World, pool_bytes: usize) -> SimDisk {
@@ -314,6 +299,11 @@ impl Disk for SimDisk {
 
     async fn len(&self, file: &File) -> DiskResult<u64> {
         Ok(file.inode.borrow().len() as u64)
+    }
+
+    async fn is_lost(&self, name: &FileName, open: Option<&File>, len: u64) -> bool {
+        let Ok(Some(found)) = self.storage(|s| s.file(name)) else { return true };
+        open.is_some_and(|open| !Rc::ptr_eq(&open.inode, &found)) || len > found.borrow().len() as u64
     }
 
     async fn allocate(&self, file: &File, len: u64) -> DiskResult<()> {

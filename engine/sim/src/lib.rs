@@ -8,7 +8,7 @@
 //! | [`network`] | [`Net`]: connections between machines, which can be refused, stall or break |
 //! | [`disk`] | [`SimDisk`]: implements `engine::io::Disk` |
 //! | `device`, `bandwidth` | misdirected writes, and the bandwidth cap ([`WriteCap`]) |
-//! | `descriptor`, `in_flight` | tracking of open files and in-flight writes |
+//! | `file`, `descriptor`, `in_flight` | tracking of open files and in-flight writes |
 //! | [`node`], [`runtime`] | [`SimNode`]: a complete broker in a world, with Kafka client connections |
 //! | [`share_session`] | the client side of a share session |
 //! | [`start`] | recovers a broker's storage without starting the rest of the broker |
@@ -38,6 +38,7 @@ mod descriptor;
 mod device;
 pub mod disk;
 pub mod faults;
+mod file;
 mod in_flight;
 mod inode;
 mod memory;

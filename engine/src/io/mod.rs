@@ -275,6 +275,10 @@ pub trait Disk: Clone + 'static {
     async fn open(&self, name: &FileName, how: Open) -> DiskResult<Self::File>;
     /// The file's length in bytes.
     async fn len(&self, file: &Self::File) -> DiskResult<u64>;
+    /// Whether `name` no longer exists, is shorter than `len`, or is another file than `open`. False if that is unknown.
+    async fn is_lost(&self, _name: &FileName, _open: Option<&Self::File>, _len: u64) -> bool {
+        false
+    }
     /// Gives the file blocks up to `len` bytes and makes it at least that long. The new bytes
     /// read as zero.
     async fn allocate(&self, file: &Self::File, len: u64) -> DiskResult<()>;

@@ -259,6 +259,35 @@ impl JournalRing {
         Some(failed.file.number)
     }
 
+    /// The active, sealed and free files.
+    pub fn members(&self) -> impl Iterator<Item = JournalFile> {
+        self.active.iter().chain(&self.sealed).map(|used| used.file).chain(self.free.iter().copied())
+    }
+
+    /// The held files that have left the ring and have not failed.
+    pub fn retained_files(&self) -> impl Iterator<Item = JournalFile> {
+        self.held.values().filter_map(|held| match held {
+            HeldFile::Retained(file) => Some(*file),
+            HeldFile::InUse | HeldFile::Failed(_) => None,
+        })
+    }
+
+    /// Treats a member or a retained file as failed. Returns false for any other file.
+    pub fn abandon(&mut self, file: JournalFile) -> bool {
+        if self.active() == Some(file) {
+            self.fail_active();
+        } else if let Some(at) = self.sealed.iter().position(|used| used.file == file) {
+            self.failed.extend(self.sealed.remove(at));
+        } else if let Some(at) = self.free.iter().position(|free| *free == file) {
+            self.deletable.extend(self.free.remove(at));
+        } else if let Some(held @ HeldFile::Retained(_)) = self.held.get_mut(&file.number) {
+            *held = HeldFile::Failed(file);
+        } else {
+            return false;
+        }
+        true
+    }
+
     /// Returns the active file to the free list. It must not contain an acknowledged frame.
     pub fn free_active(&mut self) {
         self.free.extend(self.active.take().map(|used| used.file));

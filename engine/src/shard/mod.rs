@@ -67,6 +67,7 @@
 //! | `env` | The environment that every component runs in: the disk, the settings, the signals and the counters |
 //! | `fetched` | Results and errors of partition reads |
 //! | `invariants` | Invariants of a shard that hold at every await point |
+//! | `journal_watch` | Saves the records of journal files that are deleted while the shard runs |
 //! | `open` | Opens a recovered shard and advances its clock |
 //! | `quiesce_error` | The error returned when quiescing a partition or journaling its state fails |
 //! | `replicated_batch` | Validates the offsets of batches from a leader, and fills the gaps that compaction left between them |
@@ -96,6 +97,7 @@ mod health;
 mod host;
 mod invariants;
 mod journal;
+mod journal_watch;
 mod open;
 mod quiesce;
 mod quiesce_error;

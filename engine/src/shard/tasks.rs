@@ -61,6 +61,7 @@ impl<D: Disk> Shard<D> {
         tasks.push(self.start_clock(runtime, tick, before_tick));
         tasks.push(runtime.start(run_retention(self.clone(), runtime.clone())));
         tasks.push(runtime.start(watch_space(self.clone(), runtime.clone())));
+        tasks.push(runtime.start(self.clone().watch_journal_files(runtime.clone())));
         tasks
     }
 

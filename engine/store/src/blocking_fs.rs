@@ -151,6 +151,16 @@ pub(crate) fn replace(path: &Path, temporary: &Path, bytes: &[u8], beside: impl 
     sync_dir(path.parent().unwrap_or(Path::new("/")))
 }
 
+/// See [`engine::io::Disk::is_lost`].
+pub(crate) fn is_lost(path: &Path, open: Option<OwnedFd>, len: u64) -> io::Result<bool> {
+    let found = match rustix::fs::stat(path) {
+        Err(Errno::NOENT) => return Ok(true),
+        found => found?,
+    };
+    let open = open.map_or(Ok(found), rustix::fs::fstat)?;
+    Ok((open.st_dev, open.st_ino) != (found.st_dev, found.st_ino) || found.st_size.unsigned_abs() < len)
+}
+
 /// What `read_small` found.
 pub(crate) enum SmallFileRead {
     Missing,

@@ -361,6 +361,12 @@ impl Disk for RingDisk {
         Ok(u64::try_from(stat.st_size).unwrap_or(0))
     }
 
+    async fn is_lost(&self, name: &FileName, open: Option<&File>, len: u64) -> bool {
+        let (path, open) = (self.path(name), open.and_then(|file| file.inner.fd().try_clone_to_owned().ok()));
+        self.run_blocking(DiskOp::List, name, move || blocking_fs::is_lost(&path, open, len)).await
+            == Ok(true)
+    }
+
     async fn allocate(&self, file: &File, len: u64) -> DiskResult<()> {
         self.allocate_from(file, 0, len).await
     }

@@ -22,6 +22,9 @@ impl<D: Disk> Backlog<D> {
         let Some(number) = self.state.borrow().files.get(&incarnation).map(|file| file.number) else {
             return Ok(None);
         };
+        if let Some(file) = self.journal.open_handle(number) {
+            return Ok(Some(file));
+        }
         // Recovery sets a file aside if any of its frames is corrupt. The other frames remain valid.
         for prefix in ["", "damaged-"] {
             let name = FileName::core_dir(self.env.core).join(format_args!("{prefix}{}", file_name(number)));

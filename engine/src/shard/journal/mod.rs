@@ -42,6 +42,7 @@
 //! | `frame_times` | Commit timestamps of recent journal frames, measured with the disk's clock |
 //! | `header` | Writes the header that starts each use of a journal file |
 //! | `high_watermarks` | Persists the changed high watermarks of replicated partitions once per second |
+//! | `presence` | Finds deleted, replaced and truncated journal files, and takes them out of use |
 //! | `relaxed` | Flushes the relaxed lane in the background, and moves partitions between lanes |
 //! | `seal` | Decides when to seal the open frame, and reserves its place in a journal file |
 //! | `ticket` | Tickets, which let callers wait until an append is durable |
@@ -54,6 +55,7 @@ pub(super) mod flight;
 pub(super) mod frame_times;
 pub(super) mod header;
 pub(super) mod high_watermarks;
+pub(super) mod presence;
 pub(super) mod relaxed;
 pub(super) mod seal;
 pub(super) mod state;
