@@ -14,9 +14,10 @@ use engine::config::{BrokerSettings, Layer, Listener, Origin};
 use engine::io::DiskResult;
 use engine::metadata::Credentials;
 use engine::node::{
-    Booted, Client, ClientSecurity, CloseReason, ClusterArgs, Core, CoreArgs, CoreSizes, DirectoryStatus,
-    FrameOutcome, LastWrite, LogDir, MigratingConnection, Outbox, OutboxSocket, PeerSetup,
-    ReadMemoryPressure, RecordBytes, RequestHandler, Service, Setup, boot_broker, open_core, start_cores,
+    BootError, Booted, Client, ClientSecurity, CloseReason, ClusterArgs, Core, CoreArgs, CoreError,
+    CoreSizes, DirectoryStatus, FrameOutcome, LastWrite, LogDir, LogDirFailure, MigratingConnection, Outbox,
+    OutboxSocket, PeerSetup, ReadMemoryPressure, RecordBytes, RequestHandler, Service, Setup, StartupError,
+    boot_broker, open_core, start_cores,
 };
 use engine::shard::SpaceTurns;
 use uuid::Uuid;
@@ -145,9 +146,32 @@ impl SimNode {
 
     async fn launch(
         world: &World,
-        setup: Setup,
+        mut setup: Setup,
         cluster: Option<(&Net, usize, &PeerSetup)>,
     ) -> Result<SimNode, String> {
+        let mut peers = cluster.map(|(.., peers)| peers.clone());
+        loop {
+            let cluster = cluster.zip(peers.as_ref()).map(|((net, machine, _), peers)| (net, machine, peers));
+            let failure = match SimNode::try_launch(world, setup.clone(), cluster).await? {
+                Ok(node) => return Ok(node),
+                Err(failure) => failure,
+            };
+            let dir =
+                setup.extra_dirs.iter_mut().find(|dir| dir.path == failure.path).expect("a data directory");
+            setup.cores -= dir.cores;
+            *dir = failure.into_offline_dir(dir.id);
+            if let Some(peers) = &mut peers {
+                peers.incarnation = Uuid::from_u128(world.random(|r| r.bits()).into());
+            }
+        }
+    }
+
+    /// The outer error stops the broker, and the inner one only takes a directory offline.
+    async fn try_launch(
+        world: &World,
+        setup: Setup,
+        cluster: Option<(&Net, usize, &PeerSetup)>,
+    ) -> Result<Result<SimNode, LogDirFailure>, String> {
         let runtime = SimRuntime::new(world.clone(), true);
         let setup = Arc::new(setup);
         let dirs = setup.log_dirs();
@@ -156,7 +180,10 @@ impl SimNode {
         let boot_network = cluster.map(|(net, machine, _)| net.of(machine));
         let peers = boot_network.as_ref().zip(cluster.map(|(.., peers)| peers));
         let Booted { seeds, registration, member, deleted } =
-            boot_broker(&runtime, &disks, &setup, peers, pending::<()>()).await.map_err(|e| e.to_string())?;
+            match boot_broker(&runtime, &disks, &setup, peers, pending::<()>()).await {
+                Err(StartupError::Boot(BootError::LogDir(failure))) => return Ok(Err(failure)),
+                booted => booted.map_err(|e| e.to_string())?,
+            };
         let (mut member, mut disk) = (Some(member), disks.into_iter().next());
         let (mut opening, mut opened) = (Vec::new(), Vec::new());
         for (core, seed) in (0..).map(CoreId).zip(seeds) {
@@ -173,8 +200,10 @@ impl SimNode {
         for core in opening {
             opened.push(core.join().await);
         }
-        let cores: Vec<Rc<Core<SimRuntime>>> =
-            opened.into_iter().collect::<Result<_, _>>().map_err(|e| e.to_string())?;
+        let cores: Vec<Rc<Core<SimRuntime>>> = match opened.into_iter().collect::<Result<_, _>>() {
+            Err(CoreError::LogDir(failure)) => return Ok(Err(failure)),
+            cores => cores.map_err(|e| e.to_string())?,
+        };
         let lines = Rc::new(ClientChannels::default());
         for core in &cores {
             let (own, arrivals) = (Rc::downgrade(core), lines.clone());
@@ -208,7 +237,7 @@ impl SimNode {
         let started =
             start_cores(&cores, &setup, cluster, deleted, &Credentials::default(), pending::<()>()).await;
         let jobs = started.map_err(|e| e.to_string())?;
-        Ok(SimNode { world: world.clone(), cores, jobs: RefCell::new(jobs), lines })
+        Ok(Ok(SimNode { world: world.clone(), cores, jobs: RefCell::new(jobs), lines }))
     }
 
     /// Starts the inter-broker connections of this broker, which runs on `machine`. They stop with the broker.
@@ -254,6 +283,7 @@ impl SimNode {
         while !self.lines.open.borrow().is_empty() && self.world.now().mono < deadline {
             self.world.sleep(Duration::from_millis(1)).await;
         }
+        self.cores[0].record_shutdown().await;
         let jobs = std::mem::take(&mut *self.jobs.borrow_mut());
         for (core, jobs) in self.cores.iter().zip(jobs) {
             core.shut_down(jobs).await?;

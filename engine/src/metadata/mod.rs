@@ -74,7 +74,6 @@ pub use image::{ApplyError, Image, NamedConfigs, Position, TRANSACTION_VERSION, 
 pub use log::{AppendError, LOG_BYTES_MAX, MetadataLog, OpenError, RecoveredMetadataLog, SNAPSHOT_BYTES_MAX};
 pub(crate) use log::{ballot_name, deleted_topics};
 pub use move_intent::MoveIntent;
-pub(crate) use move_intent::{LAST_MOVE_FILE, read_last_move, write_last_move};
 pub use offline::{StoredMetadata, has_journals, replace_metadata};
 pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};

@@ -9,7 +9,7 @@
 
 use uuid::Uuid;
 
-use crate::io::{BLOCK, Disk, DiskResult, FileName};
+use crate::io::{Disk, DiskResult, FileName};
 
 /// A move between log directories that is not complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,20 +62,6 @@ impl MoveIntent {
     fn file_name(self) -> FileName {
         dir().join(format_args!("{}_{}", self.id, self.source))
     }
-}
-
-/// Holds, as text, the metadata index of the latest move into a log directory. Recovery with older metadata would drop
-/// the moved replica.
-pub(crate) const LAST_MOVE_FILE: &str = "last-move";
-
-pub(crate) async fn write_last_move<D: Disk>(disk: &D, index: u64) -> DiskResult<()> {
-    disk.replace(&FileName::new(LAST_MOVE_FILE), index.to_string().into_bytes()).await
-}
-
-/// Returns `None` if the file is missing, unreadable or corrupt.
-pub(crate) async fn read_last_move<D: Disk>(disk: &D) -> Option<u64> {
-    let bytes = disk.read_small(&FileName::new(LAST_MOVE_FILE), BLOCK).await.ok()??;
-    std::str::from_utf8(&bytes).ok()?.parse().ok()
 }
 
 fn dir() -> FileName {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use uuid::Uuid;
+
 use super::directories::{BrokerDirectory, DirectoryHealth, METADATA_DIRECTORY, locate};
 use super::image::Image;
 use super::partition_state::PartitionState;
@@ -57,6 +59,13 @@ impl Image {
         self.is_directory_offline(node, partition)
             && self.replica_directory(node, partition).is_none()
             && self.directories(node).iter().all(|directory| directory.cores > 0)
+    }
+
+    /// Whether a broker has registered this data directory, or has replicas in it.
+    #[must_use]
+    pub fn knows_directory(&self, node: NodeId, id: Uuid) -> bool {
+        self.directories(node).iter().any(|directory| directory.id == id && directory.cores > 0)
+            || self.share(node).is_some_and(|share| share.directories.contains_key(&id))
     }
 
     /// Whether a broker has replicas in a directory that it has not opened.

@@ -35,6 +35,7 @@ use super::share::state::ShareLeader;
 use super::share_state::client::ShareStateClient;
 use super::start::core_args::{ApplySettings, CoreArgs};
 use super::start::setup::Setup;
+use super::start_counter::StartCounterWriter;
 use super::status::StatusExchange;
 use super::sync::local_lock::LocalLock;
 use super::sync::offload::OffloadLimiter;
@@ -119,6 +120,7 @@ pub(super) struct ControlPlane<R: Runtime> {
     pub(super) liveness: Rc<BrokerLiveness<R>>,
     controller: Rc<ClusterController<R>>,
     directory_mover: Rc<DirectoryMover<R>>,
+    pub(super) start_counter: Rc<StartCounterWriter<R>>,
 }
 
 impl<R: Runtime> Core<R> {
@@ -167,7 +169,13 @@ impl<R: Runtime> Core<R> {
             let liveness = BrokerLiveness::new(&context, &disk, &peers, &quorum, &replicas);
             let controller = ClusterController::new(&context, &peers, &quorum, &replicas, &liveness);
             let directory_mover = DirectoryMover::new(&context, &disk, &metadata, &mover);
-            ControlPlane { quorum, liveness, controller, directory_mover }
+            ControlPlane {
+                quorum,
+                liveness,
+                controller,
+                directory_mover,
+                start_counter: StartCounterWriter::new(&context),
+            }
         });
 
         let core = context.register(Core {

@@ -42,6 +42,35 @@ impl LogDir {
     }
 }
 
+/// A data directory that cannot be used. The broker repeats its startup with that directory offline.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error(
+    "the log directory {path} is offline ({reason}): repair it or remove it from log.dirs, then restart the broker"
+)]
+pub struct LogDirFailure {
+    /// The directory's absolute path.
+    pub path: String,
+    /// The cause.
+    pub reason: String,
+}
+
+impl LogDirFailure {
+    /// A failure of `dir`, which must not be the metadata directory.
+    #[must_use]
+    pub fn new(dir: &LogDir, reason: &impl ToString) -> LogDirFailure {
+        LogDirFailure { path: dir.path.clone(), reason: reason.to_string() }
+    }
+
+    /// Logs the failure, and returns the directory without cores.
+    #[must_use]
+    pub fn into_offline_dir(self, id: Uuid) -> LogDir {
+        tracing::error!("{self}");
+        let dir = LogDir::new(id, self.path.clone(), 0);
+        dir.status.mark_lost(self.to_string());
+        dir
+    }
+}
+
 /// All log directories, the metadata directory first. The broker's cores are numbered through them in order.
 #[derive(Clone, Debug)]
 pub struct LogDirs(pub(super) Vec<LogDir>);

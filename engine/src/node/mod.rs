@@ -29,6 +29,7 @@
 //! | `transactions` | `MarkerWriter`, `Transactions` | transaction markers, routing and verification |
 //! | `liveness` | `BrokerLiveness`* | registration, fencing and disk health |
 //! | `controller` | `ClusterController`* | leader elections, reassignments and the voter set |
+//! | `start_counter` | `StartCounterWriter`* | advancing the counter that reveals stale log directories |
 //!
 //! The transactions' `CoordinatorRuntime` is created after the `MarkerWriter` that it calls. Two traits carry events up
 //! to `Core`: `MetadataListener` for committed metadata, and `DirectConnectionHandler` for metadata copies.
@@ -107,6 +108,7 @@ mod share;
 mod share_sessions;
 mod share_state;
 mod start;
+mod start_counter;
 mod status;
 mod sync;
 mod topic_logs;
@@ -130,7 +132,7 @@ pub use groups::lag_report::{CommitLag, GroupLag, TopicLag};
 pub use groups::members::GroupMember;
 pub use groups::run::Groups;
 pub use last_write::LastWrite;
-pub use log_dirs::{LogDir, LogDirs};
+pub use log_dirs::{LogDir, LogDirFailure, LogDirs};
 pub use mailbox::message::CoreMessage;
 pub use measure::counters::{CloseReason, Counter, Counters};
 pub use measure::stages::{Histograms, ResponseTiming, Stage, StageClocks};

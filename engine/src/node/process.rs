@@ -13,6 +13,7 @@ use crate::node::connection::slots::ConnectionSlots;
 use crate::node::directory_status::DirectoryStatus;
 use crate::node::log_dirs::LogDirs;
 use crate::node::share_sessions::ShareSessions;
+use crate::shard::StartCounter;
 use crate::telemetry::ClientTelemetry;
 
 /// The broker's identity and startup settings, shared by all cores. Only `slots`, `clients`, `is_unreachable`,
@@ -27,6 +28,8 @@ pub struct Node {
     pub incarnation: Uuid,
     /// The incarnations that have run on the data directory, including this one.
     pub starts: StartHistory,
+    /// The start counter as it was at startup.
+    pub start_counter: StartCounter,
     /// `meta/progress` as it was at startup.
     pub stored_progress: ProgressFile,
     /// Whether the broker's committed metadata contradicts the quorum's. If so, it refuses replication.

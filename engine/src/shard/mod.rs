@@ -96,6 +96,7 @@ mod files;
 mod health;
 mod host;
 mod invariants;
+mod inventory;
 mod journal;
 mod journal_watch;
 mod open;
@@ -143,6 +144,7 @@ pub(crate) use host::file_copy::{CopyPhase, FileCopyError, FileLengths, FilesVer
 pub use host::hand_over::{PartitionHandover, QuiescedPartition};
 pub use host::hosting::WithdrawnReplica;
 pub use host::state::PartitionHost;
+pub use inventory::start_counter::{StaleStorage, StartCounter, StartCounters};
 pub use journal::frame_times::{FRAMES_KEPT, FrameTimes};
 pub use journal::state::Journal;
 pub use journal::ticket::{Offline, Ticket};

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use engine::node::LogDirFailure;
 use store::data_dir::DataDirError;
 
 use crate::config::InvalidConfig;
@@ -18,6 +19,9 @@ pub enum StartError {
     /// Something failed on the way.
     #[error("{0}")]
     Failed(String),
+    /// A data directory cannot be used. Startup handles this by taking the directory offline.
+    #[error(transparent)]
+    LogDir(#[from] LogDirFailure),
 }
 
 impl StartError {
@@ -26,7 +30,7 @@ impl StartError {
     pub fn exit_code(&self) -> i32 {
         match self {
             StartError::Config(_) => 2,
-            StartError::Precondition(_) => 3,
+            StartError::Precondition(_) | StartError::LogDir(_) => 3,
             StartError::Failed(_) => 1,
         }
     }

@@ -91,7 +91,7 @@ pub struct RunningBroker {
     stays_unclean: bool,
     _monitors: Vec<DataDirMonitor>,
     _watch: Option<ReloadThread>,
-    _locks: LockedDirs,
+    _locks: Option<LockedDirs>,
 }
 
 impl RunningBroker {
@@ -160,10 +160,24 @@ pub fn start(config: Config) -> Result<RunningBroker, StartError> {
 }
 
 /// As [`start`], until `stop` is set: one that waits for the other brokers of its cluster may do so for long.
-fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, StartError> {
+fn start_unless(config: Config, stop: &AtomicBool) -> Result<RunningBroker, StartError> {
     let _first_reading = clock::now();
     config.warning.iter().for_each(|warning| tracing::warn!("{warning}"));
-    let dirs = LockedDirs::lock(&config)?;
+    let mut dirs = LockedDirs::lock(&config)?;
+    loop {
+        match try_start(config.clone(), &mut dirs, stop) {
+            Err(StartError::LogDir(failure)) if dirs.take_offline(&failure) => {}
+            started => return Ok(RunningBroker { _locks: Some(dirs), ..started? }),
+        }
+    }
+}
+
+/// Starts a broker on the directories that are online.
+fn try_start(
+    mut config: Config,
+    dirs: &mut LockedDirs,
+    stop: &AtomicBool,
+) -> Result<RunningBroker, StartError> {
     let data = dirs.online()[0].to_owned();
     let memory_limit = memory::limit().unwrap_or(u64::MAX);
     let cpus = config.cores.executors();
@@ -178,7 +192,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
     let descriptors = DescriptorBudget::of_process(cores)?;
     let BoundPorts { bound, advertised, direct, peers, per_core } = ports::open(&config, cores as u16)?;
     first_users::seed(&data, &config.initial_users)?;
-    let origin = node_file::open(&data, config.broker.node_id)?;
+    let origin = dirs.open_metadata(config.broker.node_id)?;
     if peers.is_some() {
         node_file::keep_copy(&data)?;
     }
@@ -243,6 +257,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
     if !shared.first_users.is_empty() {
         first_users::remove(&data).map_err(of_users)?;
     }
+    dirs.adopt_extras(origin.directory);
     let monitors = DataDirMonitor::start_all(&log_dirs)?;
     board.set_serving();
     let stop = shared.config.stop;
@@ -258,7 +273,7 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
         stays_unclean: shared.setup.read_only && shared.setup.unclean,
         _monitors: monitors,
         _watch: watch,
-        _locks: dirs,
+        _locks: None,
     })
 }
 

@@ -6,6 +6,7 @@
 //! | `cluster_id`, `directory_id` | random uuids |
 //! | `node_id` | `node.id` at the first start |
 //! | `metadata_directory_id` | the ID of the broker's metadata directory; absent in that directory itself |
+//! | `origin_id` | shared by all directories of one broker, even if its metadata directory was replaced; `cluster_id` if absent |
 //!
 //! A cluster member, or a broker with several directories, keeps a copy in `meta/identity`: a CRC-32C,
 //! then the bytes of `node.json`. Each file restores the other.
@@ -44,6 +45,8 @@ pub(super) enum DirContents {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StoredIdentity {
     pub(super) node: NodeId,
+    /// The same in all directories of one broker.
+    pub(super) origin: Uuid,
     pub(super) directory: Uuid,
     /// `None` for the metadata directory itself.
     pub(super) metadata_directory: Option<Uuid>,
@@ -63,6 +66,8 @@ struct NodeFile {
     directory_id: Uuid,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     metadata_directory_id: Option<Uuid>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    origin_id: Option<Uuid>,
 }
 
 /// Reads the file, or writes it at the first start; takes the mark of a clean stop away.
@@ -89,6 +94,7 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartEr
                 node_id: node.0,
                 directory_id: Uuid::new_v4(),
                 metadata_directory_id: None,
+                origin_id: None,
             };
             write(data, &file).map_err(failed)?;
             (file, true)
@@ -121,15 +127,12 @@ pub(super) fn open(data: &Path, node: NodeId) -> Result<DataDirIdentity, StartEr
 
 /// Opens a directory other than the metadata directory, which must be open. An empty one is formatted.
 pub(super) fn open_extra(data: &Path, metadata_dir: &Path) -> Result<DataDirIdentity, StartError> {
-    let failed = |dir: &Path, e: io::Error| {
-        StartError::precondition(format!("{} cannot be used: {e}", dir.join(NODE_FILE).display()))
-    };
-    let owner = upgrade(metadata_dir).map_err(|e| failed(metadata_dir, e))?;
+    let owner = upgrade(metadata_dir).map_err(|e| unusable(metadata_dir, e))?;
     keep_copy(metadata_dir)?;
     if matches!(inspect(data), DirContents::Empty) {
         let metadata_directory_id = Some(owner.directory_id);
         write(data, &NodeFile { directory_id: Uuid::new_v4(), metadata_directory_id, ..owner })
-            .map_err(|e| failed(data, e))?;
+            .map_err(|e| unusable(data, e))?;
         mark_clean(data)?;
     }
     let identity = open(data, NodeId(owner.node_id))?;
@@ -141,14 +144,43 @@ pub(super) fn open_extra(data: &Path, metadata_dir: &Path) -> Result<DataDirIden
 fn upgrade(data: &Path) -> io::Result<NodeFile> {
     let mut file = read(data)?;
     if file.version < VERSION_SEVERAL_DIRS {
-        // The copy would restore the old version.
-        if read_copy(data).is_some() {
-            replace(&data.join(COPY_FILE), &[])?;
-        }
         file.version = VERSION_SEVERAL_DIRS;
-        write(data, &file)?;
+        rewrite(data, &file)?;
     }
     Ok(file)
+}
+
+/// Formats an empty metadata directory for the broker of the data directory `survivor`. Its first start counts as
+/// unclean. The new directory ID keeps it from inheriting the vote and the replicas of the lost directory.
+pub(super) fn format_replacement(data: &Path, survivor: StoredIdentity) -> Result<(), StartError> {
+    let file = NodeFile {
+        version: VERSION_SEVERAL_DIRS,
+        cluster_id: Uuid::new_v4(),
+        origin_id: Some(survivor.origin),
+        node_id: survivor.node.0,
+        directory_id: Uuid::new_v4(),
+        metadata_directory_id: None,
+    };
+    write(data, &file).map_err(|e| unusable(data, e))
+}
+
+/// Changes the metadata directory that a data directory names. Older releases refuse to use it with any other.
+pub(super) fn set_metadata_directory(data: &Path, id: Uuid) -> Result<(), StartError> {
+    let change = |file| rewrite(data, &NodeFile { metadata_directory_id: Some(id), ..file });
+    read(data).and_then(change).map_err(|e| unusable(data, e))?;
+    keep_copy(data)
+}
+
+fn rewrite(data: &Path, file: &NodeFile) -> io::Result<()> {
+    // The copy would restore the old contents.
+    if read_copy(data).is_some() {
+        replace(&data.join(COPY_FILE), &[])?;
+    }
+    write(data, file)
+}
+
+fn unusable(data: &Path, error: impl std::fmt::Display) -> StartError {
+    StartError::precondition(format!("{} cannot be used: {error}", data.join(NODE_FILE).display()))
 }
 
 /// Reads a directory's identity without modifying anything.
@@ -156,6 +188,7 @@ pub(super) fn inspect(data: &Path) -> DirContents {
     match read(data) {
         Ok(file) => DirContents::Formatted(StoredIdentity {
             node: NodeId(file.node_id),
+            origin: file.origin_id.unwrap_or(file.cluster_id),
             directory: file.directory_id,
             metadata_directory: file.metadata_directory_id,
         }),

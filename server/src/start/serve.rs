@@ -10,8 +10,8 @@ use engine::controller::BrokerRegistration;
 use engine::io::{DiskError, DiskFault};
 use engine::metadata::METADATA_DIRECTORY;
 use engine::node::{
-    BootError, Booted, ClusterArgs, CoreArgs, CoreError, CoreSeed, LogDir, LogDirs, PeerSetup, Setup,
-    StartupError, boot_broker, open_core, start_cores,
+    BootError, Booted, ClusterArgs, CoreArgs, CoreError, CoreSeed, LogDir, LogDirFailure, LogDirs, PeerSetup,
+    Setup, StartupError, boot_broker, open_core, start_cores,
 };
 use engine::quorum::QuorumMember;
 use engine::shard::RecoveryError;
@@ -151,7 +151,7 @@ fn startup_error(shared: &BrokerContext, error: StartupError) -> StartError {
         StartupError::Boot(error @ BootError::OutdatedMetadata(_)) => {
             StartError::precondition(error.to_string())
         }
-        StartupError::Boot(BootError::LogDir { path, error }) => extra_dir_error(&path, &error),
+        StartupError::Boot(BootError::LogDir(failure)) => failure.into(),
         error => StartError::failed(error.to_string()),
     }
 }
@@ -166,15 +166,13 @@ async fn open_disk(shared: &BrokerContext, dir: &LogDir) -> Result<RingDisk, Sta
         beside_bytes_max: shared.setup.sizes.requests_bytes_max,
         ..DiskSettings::default()
     };
-    RingDisk::open(&dir.path, settings)
-        .await
-        .map_err(|e| StartError::failed(format!("cannot open the data directory {}: {e}", dir.path)))
-}
-
-fn extra_dir_error(path: &str, error: &dyn std::error::Error) -> StartError {
-    StartError::precondition(format!(
-        "cannot recover the log directory {path}: {error}. To start without its replicas, remove it from log.dirs"
-    ))
+    RingDisk::open(&dir.path, settings).await.map_err(|e| {
+        if dir.id == METADATA_DIRECTORY {
+            StartError::failed(format!("cannot open the data directory {}: {e}", dir.path))
+        } else {
+            LogDirFailure::new(dir, &e).into()
+        }
+    })
 }
 
 /// Converts a recovery failure to an error for the operator.
@@ -231,7 +229,7 @@ async fn start_core(parts: CoreParts, disk: RingDisk, start: CoreStart) -> Resul
     let args = CoreArgs { runtime: CoreRuntime, disk, member, apply };
     let dir = shared.log_dirs.of_core(parts.id);
     let core = open_core(&shared.setup, args, seed).await.map_err(|error| match error {
-        error if dir.id != METADATA_DIRECTORY => extra_dir_error(&dir.path, &error),
+        CoreError::LogDir(failure) => failure.into(),
         CoreError::Recovery(refused) => recovery_error(&shared, dir, refused),
         CoreError::Journal { error: ref disk_error, .. } => {
             disk_full_error(&shared, dir, disk_error).unwrap_or_else(|| StartError::failed(error.to_string()))
@@ -316,6 +314,7 @@ impl RunningCore {
         net.drain();
         core.stop_waiting();
         net.drained(clock::now().mono.after(shared.config.stop)).await;
+        core.record_shutdown().await;
         stages.drained();
         stages.reached(LifecycleStage::Close).await;
         let closed = core.shut_down(engine_tasks).await;

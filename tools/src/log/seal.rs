@@ -44,10 +44,10 @@ pub(super) fn seal(args: &SealArgs) -> anyhow::Result<usize> {
         config.shards = cores;
     }
     let broker = server::start(config)?;
-    let offline = broker.log_dirs().iter().find(|dir| dir.cores == 0).map(|dir| dir.path.clone());
+    let offline = broker.log_dirs().iter().find(|dir| dir.cores == 0).cloned();
     broker.stop()?;
-    if let Some(path) = offline {
-        anyhow::bail!("{path} was not sealed because it cannot be written");
+    if let Some(dir) = offline {
+        anyhow::bail!("{} was not sealed: {}", dir.path, dir.status.lost_reason().unwrap_or_default());
     }
     Ok(cores)
 }

@@ -63,6 +63,47 @@ fn an_added_directory_takes_new_partitions_and_survives_a_crash_and_reordering()
         fs::write(b.join(format!("cores/0/checkpoint-{slot}")), [0x55; 4096]).expect("overwritten");
     }
     assert_eq!(log_tool("verify", &[&a, &b]), Some(5));
+    let broker = start(&[&a, &b]);
+    assert_eq!(broker.metric_of_cores("ringlog_log_dir_offline"), [0, 1]);
+    assert_eq!(produce(&broker, "old"), [0, 1, 2, 3]);
+    broker.stop();
+}
+
+#[test]
+fn a_stale_copy_of_a_directory_is_reported_and_stays_offline() {
+    let root = directory();
+    let [a, b, copy] = ["a", "b", "copy"].map(|name| root.path().join(name));
+    let broker = start(&[&a, &b]);
+    create_and_produce(&broker, "t");
+    broker.stop();
+    assert!(Command::new("cp").arg("-a").args([&b, &copy]).status().expect("cp runs").success());
+    start(&[&a, &b]).stop();
+
+    for (second, is_stale) in [(&b, false), (&copy, true)] {
+        assert_eq!(log_tool("verify", &[&a, second]), Some(if is_stale { 5 } else { 0 }));
+        let mut doctor = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let output =
+            doctor.args(["doctor", "--json", "--data"]).arg(list(&[&a, second])).output().expect("it runs");
+        assert_eq!(String::from_utf8_lossy(&output.stdout).contains("older than"), is_stale, "{output:?}");
+    }
+    let broker = start(&[&a, &copy]);
+    assert_eq!(produce(&broker, "t").len(), 2);
+    broker.stop();
+}
+
+#[test]
+fn a_running_broker_saves_the_records_of_a_deleted_journal() {
+    let root = directory();
+    let [a, b] = ["a", "b"].map(|name| root.path().join(name));
+    let broker = start(&[&a, &b]);
+    create_and_produce(&broker, "t");
+    fs::remove_file(b.join("cores/0/journal-00000000")).expect("removed");
+    until("the checkpoints", || broker.metric_of_cores("ringlog_checkpoints_total")[1] >= 3);
+    assert_eq!(produce(&broker, "t"), [0, 1, 2, 3]);
+    broker.kill();
+    let broker = start(&[&a, &b]);
+    assert_eq!(record_counts(&broker, "t"), [2; 4]);
+    broker.stop();
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod compaction;
 mod corruption;
 mod dead_letters;
 mod directory_failures;
+mod directory_mistakes;
 mod directory_moves;
 mod failure_detection;
 mod follower_reads;

@@ -25,7 +25,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select, select_all};
 use uuid::Uuid;
 
-use super::metadata_repair::repair_metadata;
+use super::metadata_repair::{RequiredMetadata, repair_metadata};
 use super::sole_voter::catch_up_sole_voter;
 use crate::base::{CoreId, LogRateLimiter, NodeId};
 use crate::controller::{BrokerRegistration, has_replicas};
@@ -127,8 +127,10 @@ pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
     network: &N,
     setup: &Setup,
     peers: &PeerSetup,
+    required: RequiredMetadata,
 ) -> Result<Membership, MembershipError> {
-    repair_metadata(runtime, disk, network, (setup, peers), handshake_identity(setup, peers)).await?;
+    repair_metadata(runtime, disk, network, (setup, peers), handshake_identity(setup, peers), required)
+        .await?;
     catch_up_sole_voter(runtime, disk, network, peers, handshake_identity(setup, peers)).await?;
     let own = own_replica_key(setup);
     if !setup.settings.roles.is_broker() && has_replicas(&StoredMetadata::read(disk).await?.newest, own.node)

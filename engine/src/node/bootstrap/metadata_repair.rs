@@ -1,7 +1,8 @@
-//! Replaces corrupt or missing metadata files by a copy from the active controller.
+//! Replaces corrupt, stale or missing metadata files by a copy from the active controller.
 //!
 //! This happens before the broker boots, because journal recovery drops the partitions that the metadata does not name.
-//! The directory keeps its id, so its replicas and its vote stay valid.
+//! The directory keeps its id, so its replicas and its vote stay valid. An empty metadata directory next to used
+//! data directories is filled in the same way, but has a new id and therefore no vote.
 
 use std::cell::RefCell;
 use std::pin::pin;
@@ -13,7 +14,7 @@ use futures_util::future::{Either, select};
 use crate::base::{CoreId, LogRateLimiter};
 use crate::io::{Address, BLOCK, Disk, Link, Network, Runtime};
 use crate::metadata::{
-    OpenError, ReplicaKey, StartHistory, StoredMetadata, ballot_name, bind, has_journals, replace_metadata,
+    OpenError, ReplicaKey, StartHistory, StoredMetadata, ballot_name, bind, replace_metadata,
 };
 use crate::node::peers::dial::HANDSHAKE_TIMEOUT;
 use crate::node::peers::handshake::{accept_handshake, initiate_handshake};
@@ -25,6 +26,7 @@ use crate::peer::{
     ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake,
     PeerFrame, ProtocolVersions,
 };
+use crate::quorum::QuorumMember;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -33,6 +35,15 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Addresses of other brokers that are tried.
 const SOURCES_MAX: usize = 256;
+
+/// What the broker's log directories prove about its metadata.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::node) struct RequiredMetadata {
+    /// A directory has journals, so this is not the broker's first start.
+    pub(in crate::node) must_exist: bool,
+    /// The broker has applied the entries up to this index.
+    pub(in crate::node) index: u64,
+}
 
 /// Returns once the metadata files are intact. A broker with corrupt files waits here for the active controller.
 ///
@@ -44,8 +55,9 @@ pub(super) async fn repair_metadata<R: Runtime, N: Network>(
     network: &N,
     (setup, peers): (&Setup, &PeerSetup),
     myself: LocalBroker,
+    required: RequiredMetadata,
 ) -> Result<(), OpenError> {
-    let error = match verify(disk, setup, peers).await {
+    let error = match verify(disk, setup, peers, required).await {
         Err(error) if error.is_corruption() => error,
         verified => return verified,
     };
@@ -55,7 +67,7 @@ pub(super) async fn repair_metadata<R: Runtime, N: Network>(
         .set(format!("waiting for the active controller to replace corrupt local metadata ({error})"));
     let configured = peers.brokers.iter().map(|(_, address)| address).chain(peers.other_bootstrap_servers());
     let sources = RefCell::new(configured.cloned().collect());
-    let repair = Repair { runtime, network, setup, peers, myself, sources };
+    let repair = Repair { runtime, network, setup, peers, myself, required, sources };
     match select(pin!(repair.run(disk)), pin!(repair.discover_sources())).await {
         Either::Left((repaired, _)) => repaired,
         Either::Right((never, _)) => match never {},
@@ -63,15 +75,29 @@ pub(super) async fn repair_metadata<R: Runtime, N: Network>(
 }
 
 /// Checks the files. A sole voter needs nothing from `meta/quorum`, so that file is recreated for it.
-async fn verify<D: Disk>(disk: &D, setup: &Setup, peers: &PeerSetup) -> Result<(), OpenError> {
+async fn verify<D: Disk>(
+    disk: &D,
+    setup: &Setup,
+    peers: &PeerSetup,
+    required: RequiredMetadata,
+) -> Result<(), OpenError> {
     let own = ReplicaKey { node: setup.settings.node_id, directory: setup.directory };
     let StoredMetadata { newest, ballot, .. } = StoredMetadata::read(disk).await?;
     let last = newest.position();
     let no_ballot = Err(OpenError::NoBallot { file: ballot_name() });
     match ballot {
         Some((ballot, voters)) if voters.len() > 1 && ballot.term < last.term => no_ballot,
+        // A sole voter has no controller to copy from. It adopts the metadata of its observers instead.
+        Some((ballot, voters)) if ballot.committed < required.index && voters != [own] => {
+            let end = QuorumMember::open(disk.clone(), own, &voters).await?.durable_image().position().index;
+            if end < required.index {
+                Err(OpenError::Lost { end, committed: required.index })
+            } else {
+                Ok(())
+            }
+        }
         Some(_) => Ok(()),
-        None if last.index == 0 && has_journals(disk).await? => Err(OpenError::Missing),
+        None if last.index == 0 && required.must_exist => Err(OpenError::Missing),
         // A new directory, or that of a standalone broker.
         None if last.index == 0 || (newest.cluster().is_some() && newest.sessions().len() == 0) => Ok(()),
         None => {
@@ -90,6 +116,7 @@ struct Repair<'a, R, N> {
     setup: &'a Setup,
     peers: &'a PeerSetup,
     myself: LocalBroker,
+    required: RequiredMetadata,
     sources: RefCell<Vec<Address>>,
 }
 
@@ -102,6 +129,7 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
             (cluster.is_some() && cluster == copy.image.cluster())
                 || copy.voters.contains(&own)
                 || copy.image.session(own.node).is_some_and(|session| session.directory == own.directory)
+                || self.setup.extra_dirs.iter().any(|dir| copy.image.knows_directory(own.node, dir.id))
         };
         // Without the cluster id, an empty replacement would take this broker for a founder and wait for every initial
         // voter.
@@ -111,6 +139,10 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
             let sources = self.sources.borrow().clone();
             for address in &sources {
                 match self.request(&myself, address).await {
+                    Some(CopyResponse::Copy(copy)) if copy.image.position().index < self.required.index => {
+                        tracing::error!(%address, "ignored metadata that is older than this broker's log directories");
+                        self.runtime.sleep(REPORT_INTERVAL).await;
+                    }
                     Some(CopyResponse::Copy(copy)) if is_ours(&copy) => {
                         let voters = if copy.voters.contains(&own) { &copy.voters[..] } else { &[] };
                         replace_metadata(disk, &copy.image, &copy.ballot, voters).await?;
@@ -127,7 +159,7 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
             }
             self.runtime.sleep(RETRY_INTERVAL).await;
             // A read error may have been transient.
-            let error = match verify(disk, self.setup, self.peers).await {
+            let error = match verify(disk, self.setup, self.peers, self.required).await {
                 Err(error) if error.is_corruption() => error,
                 verified => return verified,
             };

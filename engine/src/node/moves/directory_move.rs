@@ -281,10 +281,6 @@ impl<R: Runtime> DirectoryMover<R> {
             self.back_off_quiesced(key, &error).await;
         }
         self.end_reservation(target, key, held.target, true).await;
-        let index = self.context.catalog().image().position().index;
-        self.context
-            .call_shard(target, move |shard| async move { shard.host().record_move_in(index).await })
-            .await;
         let checkpoint = move |mover: Rc<PartitionMover<R>>| async move {
             // The journal has the state, so a failure loses nothing. The shard reports it.
             if !mover.context.is_stopping() {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::core_args::CoreSeed;
+use super::directories::CheckedDirectories;
 use super::recovery_log::log_recovery;
 use super::setup::Setup;
 use crate::base::{CoreId, Now, TopicId};
@@ -15,13 +16,13 @@ use crate::controller::{
 };
 use crate::io::Disk;
 use crate::metadata::{
-    AppendError, Broker, ConfigResource, Image, LAST_MOVE_FILE, METADATA_DIRECTORY, MetadataRecord,
-    MoveIntent, OpenError, ProgressFile, QuorumMembership, ReplicaKey, StartHistory, belongs, has_journals,
-    read_last_move, read_unflushed,
+    AppendError, Broker, ConfigResource, Image, METADATA_DIRECTORY, MetadataRecord, MoveIntent, OpenError,
+    ProgressFile, QuorumMembership, ReplicaKey, StartHistory, belongs, read_unflushed,
 };
 use crate::node::bootstrap::membership::Membership;
 use crate::node::catalog::Catalog;
 use crate::node::connection::slots::ConnectionSlots;
+use crate::node::log_dirs::LogDirFailure;
 use crate::node::process::Node;
 use crate::quorum::{QuorumMember, Voter};
 use crate::shard::{CoreJournal, LossPolicy, RecoveryError, prepare_recovery};
@@ -53,20 +54,12 @@ pub enum BootError {
     /// Journal recovery failed.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
-    /// A log directory has a replica that the metadata does not know to be there.
-    #[error(
-        "the metadata is older than the log directory {0}, to which a replica has moved since: restore all directories \
-         from the same backup, or delete {0}/{LAST_MOVE_FILE} to discard the moved replicas"
-    )]
+    /// The metadata directory or the metadata log is an older copy.
+    #[error("{0}")]
     OutdatedMetadata(String),
-    /// Journal recovery failed in a log directory other than the metadata directory.
-    #[error("failed to recover the log directory {path}: {error}")]
-    LogDir {
-        /// The directory.
-        path: String,
-        /// The cause.
-        error: RecoveryError,
-    },
+    /// A directory other than the metadata directory cannot be used.
+    #[error(transparent)]
+    LogDir(#[from] LogDirFailure),
 }
 
 /// Opens the metadata, records this start and transfers every partition to the core that owns it. Each core then
@@ -79,6 +72,7 @@ pub(super) async fn boot<D: Disk>(
     membership: &Membership,
     registration: Option<BrokerRegistration>,
     disks: &[D],
+    directories: &CheckedDirectories,
     now: Now,
 ) -> Result<Booted<D>, BootError> {
     let disk = &disks[0];
@@ -89,6 +83,7 @@ pub(super) async fn boot<D: Disk>(
         Some(QuorumMembership::Observes) => open_read_only(setup, disk, own, &[]).await?,
         _ => QuorumMember::open(disk.clone(), own, &membership.voters).await?,
     };
+    directories.check_metadata(setup, member.durable_image())?;
     let deleted = member.take_deleted();
     let mut moves = Vec::new();
     if let (QuorumMember::Voter(voter), [_]) = (&mut member, &membership.voters[..]) {
@@ -98,7 +93,7 @@ pub(super) async fn boot<D: Disk>(
             return Err(OpenError::HasOthers.into());
         }
         // Starting with empty metadata would drop every partition from the checkpoints.
-        if voter.image().cluster().is_none() && has_journals(disk).await.map_err(OpenError::Disk)? {
+        if voter.image().cluster().is_none() && directories.required_metadata().must_exist {
             return Err(OpenError::Missing.into());
         }
         if !has_others {
@@ -115,6 +110,7 @@ pub(super) async fn boot<D: Disk>(
         starts: record_start(disk, &member, own, membership).await,
         is_diverged: (stored_progress.diverged_at == Some(image.position().index)).into(),
         stored_progress,
+        start_counter: directories.start_counter(),
         data_dir: setup.data_dir.clone(),
         directory: setup.directory,
         advertised: setup.advertised.clone(),
@@ -170,18 +166,13 @@ async fn prepare_directories<D: Disk>(
     let (catalog, policy) = (Catalog::new(image.clone(), node), loss_policy(node, image));
     // Every change to a partition raises its epoch, so a partition at epoch 0 has never changed cores.
     let never_moved = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
-    for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks).skip(1) {
-        if read_last_move(disk).await > Some(image.position().index) {
-            return Err(BootError::OutdatedMetadata(dir.path.clone()));
-        }
-    }
     let mut all = Vec::new();
     for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
         let hosted: Vec<_> = catalog.hosted(node, dir.id).collect();
         let (journals, report) =
             match prepare_recovery(disk, &hosted, dir.cores, never_moved, policy, now).await {
                 Err(error) if dir.id != METADATA_DIRECTORY => {
-                    return Err(BootError::LogDir { path: dir.path.clone(), error });
+                    return Err(LogDirFailure::new(dir, &error).into());
                 }
                 prepared => prepared?,
             };

@@ -9,8 +9,10 @@ use super::recovery_log::log_recovery;
 use super::setup::{Setup, scrub_limits, space_limits};
 use crate::base::{CoreId, TopicId};
 use crate::io::{DiskError, DiskResult, Runtime};
+use crate::metadata::METADATA_DIRECTORY;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
+use crate::node::log_dirs::LogDirFailure;
 use crate::shard::{RecoveryError, recover};
 
 /// How long a stopping core waits for other cores to release the buffers that it lent.
@@ -33,6 +35,9 @@ pub enum CoreError {
     /// The free-space check failed.
     #[error("failed to check free space in the data directory: {0}")]
     Space(DiskError),
+    /// Any of the above, in a directory other than the metadata directory.
+    #[error(transparent)]
+    LogDir(LogDirFailure),
 }
 
 /// Recovers a core's journal and opens the core, after [`boot_broker`](crate::node::boot_broker). All cores
@@ -41,6 +46,20 @@ pub enum CoreError {
 /// # Errors
 /// See [`CoreError`]. A failure does not lose acknowledged records.
 pub async fn open_core<R: Runtime>(
+    setup: &Arc<Setup>,
+    args: CoreArgs<R>,
+    seed: CoreSeed,
+) -> Result<Rc<Core<R>>, CoreError> {
+    let dir = seed.node.log_dirs.of_core(seed.id).clone();
+    match recover_and_open(setup, args, seed).await {
+        Err(error) if dir.id != METADATA_DIRECTORY => {
+            Err(CoreError::LogDir(LogDirFailure::new(&dir, &error)))
+        }
+        opened => opened,
+    }
+}
+
+async fn recover_and_open<R: Runtime>(
     setup: &Arc<Setup>,
     mut args: CoreArgs<R>,
     seed: CoreSeed,
@@ -101,6 +120,14 @@ impl<R: Runtime> Core<R> {
             self.runtime.stop(task).await;
         }
         closed
+    }
+
+    /// Makes every copy of a log directory from this run recognizable as stale. Call it after the clients are drained
+    /// and before any core shuts down. It does nothing except on core 0.
+    pub async fn record_shutdown(&self) {
+        if let Some(control) = &self.control {
+            control.start_counter.advance_now().await;
+        }
     }
 
     /// Hands this broker's leaderships to other brokers before it stops. It does nothing except on core 0.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `sequence` | the order of the startup steps |
 //! | `setup` | the broker-wide startup configuration |
+//! | `directories` | checking that the log directories and the metadata belong together |
 //! | `boot` | opening the metadata and relocating partitions, on core 0 |
 //! | `core_args` | the arguments for opening one core |
 //! | `lifecycle` | recovering, opening and shutting down each core |
@@ -12,6 +13,7 @@
 
 pub(crate) mod boot;
 pub(crate) mod core_args;
+mod directories;
 pub(crate) mod lifecycle;
 pub(crate) mod recovery_log;
 pub(crate) mod sequence;

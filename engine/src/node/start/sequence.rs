@@ -5,6 +5,9 @@
 //! 3. Once every core has recovered, the caller connects their mailboxes.
 //! 4. [`start_cores`] starts the background tasks and registers the broker.
 //! 5. The caller accepts clients.
+//!
+//! If step 1 or 2 reports a [`LogDirFailure`](crate::node::LogDirFailure), the caller drops all cores and begins again
+//! with that directory offline. For the other directories, that is the same as a crash during recovery.
 
 use std::future::Future;
 use std::pin::pin;
@@ -13,6 +16,7 @@ use std::rc::Rc;
 use futures_util::future::{Either, select};
 
 use super::boot::{BootError, Booted, boot};
+use super::directories::CheckedDirectories;
 use super::setup::Setup;
 use crate::base::{CoreId, TopicId};
 use crate::controller::BrokerRegistration;
@@ -62,15 +66,23 @@ pub async fn boot_broker<R: Runtime, N: Network>(
     cluster: Option<(&N, &PeerSetup)>,
     stopped: impl Future,
 ) -> Result<Booted<R::Disk>, StartupError> {
+    let directories = CheckedDirectories::check(setup, disks).await?;
     let membership = match cluster {
         Some((network, peers)) => {
-            let find = Box::pin(find_cluster(runtime, &disks[0], network, setup, peers));
+            let find = Box::pin(find_cluster(
+                runtime,
+                &disks[0],
+                network,
+                setup,
+                peers,
+                directories.required_metadata(),
+            ));
             unless(stopped, peers.status.report_during(runtime, find)).await??
         }
         None => Membership::standalone(setup),
     };
     let registration = cluster.map(|(_, peers)| membership.registration(setup, peers));
-    Ok(boot(setup, &membership, registration, disks, runtime.now()).await?)
+    Ok(boot(setup, &membership, registration, disks, &directories, runtime.now()).await?)
 }
 
 /// Starts the cores of the calling thread: one in the server, all of them in the simulator. When it returns, they can
@@ -92,6 +104,12 @@ pub async fn start_cores<R: Runtime, N: Network>(
     let first = cores.iter().find(|core| core.id == CoreId(0));
     if let Some(core) = first.cloned() {
         core.runtime.clone().spawn(async move { core.remove_deleted_topics(&deleted).await });
+    }
+    for (core, tasks) in cores.iter().zip(&mut tasks) {
+        if let Some(control) = &core.control {
+            control.start_counter.advance_now().await;
+            tasks.push(core.runtime.start(control.start_counter.clone().run(setup.last_write.clone())));
+        }
     }
     let is_standalone = cluster.is_none();
     if let Some(ClusterArgs { networks, peers, registration }) = cluster {

@@ -8,7 +8,6 @@
 use super::state::PartitionHost;
 use crate::base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
 use crate::io::{Disk, FileName};
-use crate::metadata::write_last_move;
 use crate::partition::assignment::{HostedPartition, Role};
 use crate::partition::high_watermark::PersistedHighWatermark;
 use crate::partition::hosted::{Partition, QuiesceState};
@@ -129,13 +128,6 @@ impl<D: Disk> PartitionHost<D> {
             return Err(error);
         }
         Ok(QuiescedPartition(slot))
-    }
-
-    /// Records that a replica has moved into this log directory as of the metadata `index`.
-    pub(crate) async fn record_move_in(&self, index: u64) {
-        if let Err(error) = write_last_move(&self.env.disk, index).await {
-            tracing::warn!(%error, "failed to record a move; a restore of only the metadata directory would go undetected");
-        }
     }
 
     /// Undoes [`PartitionHost::begin_move_in`], leaving the partition with its old core.

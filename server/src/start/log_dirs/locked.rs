@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use engine::config::BrokerSettings;
-use engine::node::LogDir;
+use engine::base::NodeId;
+use engine::node::{LogDir, LogDirFailure};
 use engine::shard::SpaceLimits;
 use store::data_dir::{DataDir, DataDirError};
 use uuid::Uuid;
@@ -11,15 +11,17 @@ use uuid::Uuid;
 use super::deadline::{DEADLINE, run_each};
 use super::prepare::prepare;
 use super::roster::{self, KnownDir};
-use super::survey::{SurveyedDir, survey, take_metadata_dir};
+use super::survey::{SurveyedDir, survey, take_metadata_dir, take_replacement};
 use crate::config::Config;
 use crate::start::error::StartError;
-use crate::start::node_file::{self, DirContents};
+use crate::start::node_file::{self, DataDirIdentity, DirContents};
 
 /// The directories of a broker, locked until this is dropped.
 #[derive(Debug)]
 pub(in crate::start) struct LockedDirs {
     metadata: DataDir,
+    /// Set once the metadata directory is open. Opening removes the clean shutdown marker, so it happens only once.
+    identity: Option<DataDirIdentity>,
     /// Whether the metadata directory is a separate `metadata.log.dir`, which hosts no replicas.
     pub(in crate::start) is_metadata_only: bool,
     extras: Vec<ExtraDir>,
@@ -32,12 +34,14 @@ struct ExtraDir {
     dir: SurveyedDir,
     /// The lock, or the reason that the directory is offline.
     lock: Result<DataDir, String>,
+    /// Set once the directory is open.
+    identity: Option<DataDirIdentity>,
 }
 
 impl LockedDirs {
     /// Locks and checks every directory. Only one that has been used before, and has no metadata, may fail.
     pub(in crate::start) fn lock(config: &Config) -> Result<LockedDirs, StartError> {
-        let (metadata, others, is_metadata_only) = select(&config.broker)?;
+        let (metadata, others, is_metadata_only) = select(config)?;
         let limits = engine::node::space_limits(&config.broker, 1);
         let metadata = DataDir::lock(&metadata)?;
         prepare(metadata.path(), limits)?;
@@ -55,9 +59,9 @@ impl LockedDirs {
                     "cannot add the log directory {path}: {reason}"
                 )));
             }
-            extras.push(ExtraDir { dir, lock });
+            extras.push(ExtraDir { dir, lock, identity: None });
         }
-        Ok(LockedDirs { metadata, is_metadata_only, extras, known })
+        Ok(LockedDirs { metadata, identity: None, is_metadata_only, extras, known })
     }
 
     /// The directories that are online, the metadata directory first.
@@ -66,22 +70,67 @@ impl LockedDirs {
         std::iter::once(&self.metadata).chain(extras).map(DataDir::path).collect()
     }
 
+    /// Takes a data directory offline and releases its lock. Returns false if it was not online.
+    pub(in crate::start) fn take_offline(&mut self, failure: &LogDirFailure) -> bool {
+        let mut online = self.extras.iter_mut().filter(|extra| extra.lock.is_ok());
+        let Some(extra) = online.find(|extra| extra.dir.path.to_string_lossy() == failure.path) else {
+            return false;
+        };
+        extra.lock = Err(failure.reason.clone());
+        true
+    }
+
+    /// Opens the metadata directory. An empty one is formatted.
+    pub(in crate::start) fn open_metadata(&mut self, node: NodeId) -> Result<DataDirIdentity, StartError> {
+        if let Some(identity) = self.identity {
+            return Ok(identity);
+        }
+        let path = self.metadata.path();
+        if let Some(survivor) = self.extras.iter().find_map(|extra| extra.dir.identity())
+            && matches!(node_file::inspect(path), DirContents::Empty)
+        {
+            tracing::warn!(
+                "the metadata directory {} is empty, but the other log directories are not: copying the metadata from \
+                 the cluster. If its disk is only unmounted, stop the broker and mount it",
+                path.display()
+            );
+            node_file::format_replacement(path, survivor)?;
+        }
+        Ok(*self.identity.insert(node_file::open(path, node)?))
+    }
+
+    /// Points the online data directories at a replaced metadata directory, once the broker has started with it.
+    pub(in crate::start) fn adopt_extras(&self, metadata_directory: Uuid) {
+        for ExtraDir { dir, .. } in self.extras.iter().filter(|extra| extra.lock.is_ok()) {
+            if dir.identity().is_some_and(|stored| stored.metadata_directory != Some(metadata_directory))
+                && let Err(error) = node_file::set_metadata_directory(&dir.path, metadata_directory)
+            {
+                tracing::warn!(%error, "failed to record the new metadata directory; retrying at the next start");
+            }
+        }
+    }
+
     /// Opens the other directories once the metadata directory has its identity. `shards` has a count for each online
     /// directory. Also returns whether any of them was not shut down cleanly.
     pub(in crate::start) fn open_extras(
-        &self,
+        &mut self,
         shards: &[usize],
         read_only: bool,
     ) -> Result<(Vec<LogDir>, bool), StartError> {
         let (mut opened, mut known, mut unclean) = (Vec::new(), Vec::new(), false);
         let mut shards = shards[1..].iter();
-        for ExtraDir { dir, lock } in &self.extras {
+        for ExtraDir { dir, lock, identity } in &mut self.extras {
+            let failure = |reason| LogDirFailure { path: dir.path.to_string_lossy().into_owned(), reason };
             if let Err(reason) = lock {
                 known.extend(find(&self.known, dir).cloned());
-                opened.push(offline(&dir.path, reason));
+                opened.push(failure(reason.clone()).into_offline_dir(Uuid::new_v4()));
                 continue;
             }
-            let identity = node_file::open_extra(&dir.path, self.metadata.path())?;
+            let open = || node_file::open_extra(&dir.path, self.metadata.path());
+            let identity = match identity.map_or_else(open, Ok) {
+                Err(error) if dir.identity().is_some() => return Err(failure(error.to_string()).into()),
+                result => *identity.insert(result?),
+            };
             let (id, cores) = (identity.directory, *shards.next().expect("a count per online directory"));
             unclean |= identity.unclean;
             known.push(KnownDir {
@@ -93,6 +142,7 @@ impl LockedDirs {
         }
         if !read_only && known != self.known {
             self.replace_roster(&known);
+            self.known = known;
         }
         Ok((opened, unclean))
     }
@@ -112,7 +162,8 @@ impl LockedDirs {
 }
 
 /// Returns the metadata directory, the other directories, and whether the former is missing from `log.dirs`.
-fn select(settings: &BrokerSettings) -> Result<(PathBuf, Vec<SurveyedDir>, bool), StartError> {
+fn select(config: &Config) -> Result<(PathBuf, Vec<SurveyedDir>, bool), StartError> {
+    let settings = &config.broker;
     let mut dirs = survey(&settings.log_dirs)?;
     let (mut preferred, mut is_separate) = (0, false);
     if let Some(wanted) = survey(settings.metadata_dir.as_slice())?.pop() {
@@ -128,7 +179,9 @@ fn select(settings: &BrokerSettings) -> Result<(PathBuf, Vec<SurveyedDir>, bool)
             is_separate = true;
         }
     }
-    let metadata = take_metadata_dir(&mut dirs, preferred)?;
+    let can_copy_metadata = settings.peers.is_some() && settings.roles.is_broker() && !config.read_only;
+    let replacement = can_copy_metadata.then(|| take_replacement(&mut dirs, preferred)).flatten();
+    let metadata = replacement.map_or_else(|| take_metadata_dir(&mut dirs, preferred), Ok)?;
     if !settings.roles.is_broker() {
         return Ok((metadata.path, Vec::new(), false));
     }
@@ -158,15 +211,4 @@ fn lock_extra(
             Err(held) => return Err(held.into()),
         },
     })
-}
-
-fn offline(path: &Path, reason: &str) -> LogDir {
-    let dir = LogDir::new(Uuid::new_v4(), path.to_string_lossy().into_owned(), 0);
-    let message = format!(
-        "the log directory {} is offline ({reason}): repair it or remove it from log.dirs, then restart the broker",
-        dir.path
-    );
-    tracing::error!("{message}");
-    dir.status.mark_lost(message);
-    dir
 }

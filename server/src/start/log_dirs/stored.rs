@@ -4,11 +4,15 @@ use std::path::{Path, PathBuf};
 
 use engine::base::NodeId;
 use engine::metadata::METADATA_DIRECTORY;
+use engine::shard::{StaleStorage, StartCounters};
+use futures_util::FutureExt;
+use store::ReadOnlyDisk;
 use uuid::Uuid;
 
 use super::roster;
 use super::survey::{survey, take_metadata_dir};
 use crate::start::error::StartError;
+use crate::start::node_file;
 
 /// The log directories of a stopped broker.
 #[derive(Debug)]
@@ -48,5 +52,23 @@ impl StoredDirs {
             .filter(|known| all.iter().all(|(_, id)| *id != Some(known.id)));
         let omitted = omitted.map(|known| known.path).collect();
         Ok(StoredDirs { node, metadata, all, omitted })
+    }
+
+    /// Compares the start counters as a start does. Returns each stale path with its cause and remedies.
+    /// `metadata_index` is that of the last entry in the metadata log, if the log is to be checked too.
+    #[must_use]
+    pub fn stale(&self, metadata_index: Option<u64>) -> Vec<(PathBuf, String)> {
+        let Ok(own) = node_file::replica_key(&self.metadata) else { return Vec::new() };
+        let mut dirs = vec![(own.directory, &self.metadata)];
+        dirs.extend(self.all[1..].iter().filter_map(|(path, id)| Some(((*id)?, path))));
+        let disks: Vec<_> = dirs.iter().map(|&(id, path)| (id, ReadOnlyDisk::new(path))).collect();
+        let counters = StartCounters::read(&disks).now_or_never().expect("a read-only disk never waits");
+        let paths: Vec<&str> = dirs.iter().map(|(_, path)| path.to_str().unwrap_or("DIR")).collect();
+        let describe = |stale: StaleStorage| {
+            let at = if let StaleStorage::DataDirectory(at) = stale { at } else { 0 };
+            (dirs[at].1.clone(), stale.describe(&paths))
+        };
+        let log = metadata_index.and_then(|end| counters.stale_metadata(end));
+        counters.stale_directories().chain(log).map(describe).collect()
     }
 }

@@ -63,8 +63,7 @@ pub(super) fn take_metadata_dir(
     preferred: usize,
 ) -> Result<SurveyedDir, StartError> {
     let found = dirs.iter().position(SurveyedDir::has_metadata);
-    let mut pairs = dirs.iter().enumerate().flat_map(|(at, a)| dirs[at + 1..].iter().map(move |b| (a, b)));
-    let refusal = pairs.find_map(|(a, b)| conflict(a, b)).or_else(|| match found {
+    let refusal = pairs(dirs).find_map(|(a, b)| conflict(a, b)).or_else(|| match found {
         Some(at) => dirs.iter().find_map(|dir| foreign(dir, &dirs[at])),
         None => missing_metadata(dirs),
     });
@@ -72,6 +71,23 @@ pub(super) fn take_metadata_dir(
         Some(refusal) => Err(StartError::precondition(refusal)),
         None => Ok(dirs.remove(found.unwrap_or(preferred))),
     }
+}
+
+/// If `dirs` has data directories of one broker but no metadata, removes and returns an empty directory for it.
+pub(super) fn take_replacement(dirs: &mut Vec<SurveyedDir>, preferred: usize) -> Option<SurveyedDir> {
+    let may_have_metadata =
+        |dir: &SurveyedDir| dir.has_metadata() || matches!(dir.contents, DirContents::Unreadable(_));
+    if dirs.iter().any(may_have_metadata)
+        || pairs(dirs).any(|(a, b)| conflict(a, b).or(foreign(a, b)).is_some())
+    {
+        return None;
+    }
+    let at = std::iter::once(preferred).chain(0..dirs.len()).find(|&at| dirs[at].identity().is_none())?;
+    Some(dirs.remove(at))
+}
+
+fn pairs(dirs: &[SurveyedDir]) -> impl Iterator<Item = (&SurveyedDir, &SurveyedDir)> {
+    dirs.iter().enumerate().flat_map(move |(at, a)| dirs[at + 1..].iter().map(move |b| (a, b)))
 }
 
 fn conflict(a: &SurveyedDir, b: &SurveyedDir) -> Option<String> {
@@ -91,8 +107,8 @@ fn conflict(a: &SurveyedDir, b: &SurveyedDir) -> Option<String> {
 
 /// Recovery drops the partitions that the metadata does not name, so another broker's directory must not be opened.
 fn foreign(dir: &SurveyedDir, metadata: &SurveyedDir) -> Option<String> {
-    let identity = dir.identity()?;
-    (identity.metadata_directory? != metadata.identity()?.directory).then(|| {
+    let (identity, owner) = (dir.identity()?, metadata.identity()?);
+    (identity.metadata_directory != Some(owner.directory) && identity.origin != owner.origin).then(|| {
         format!(
             "the log directory {} belongs to another broker (node.id={}) than the metadata in {}: remove it from the \
              list, or empty it",
@@ -115,8 +131,8 @@ fn missing_metadata(dirs: &[SurveyedDir]) -> Option<String> {
         let dir = dirs.iter().find(|dir| dir.identity().is_some())?;
         Some(format!(
             "{} is one of several log directories of a broker whose metadata directory is missing: mount that \
-             directory and include it in the comma-separated list. If it is lost, the broker can start only with empty \
-             directories (see docs/replace-a-disk.md)",
+             directory and include it in the comma-separated list. If it is lost, a cluster member needs an empty \
+             directory in its place, and a standalone broker needs a backup (see docs/replace-a-disk.md)",
             dir.path.display()
         ))
     })

@@ -1,13 +1,14 @@
 use std::fs;
 use std::path::PathBuf;
 
+use engine::config::PeerSettings;
 use engine::node::LogDir;
 
 use super::{LockedDirs, roster};
-use crate::config::Config;
+use crate::config::{Config, ConfigSources};
 use crate::start::node_file;
 
-struct Host(tempfile::TempDir);
+struct Host(tempfile::TempDir, Option<PeerSettings>);
 
 #[derive(Debug)]
 struct Opened {
@@ -18,7 +19,7 @@ struct Opened {
 
 impl Host {
     fn new() -> Host {
-        Host(tempfile::tempdir().unwrap())
+        Host(tempfile::tempdir().unwrap(), None)
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -27,13 +28,15 @@ impl Host {
 
     fn try_open(&self, list: &str, metadata_dir: Option<&str>) -> Result<Opened, String> {
         let (mut config, path) = (Config::default(), |name| self.path(name).display().to_string());
+        config.broker.peers = self.1.clone();
         config.broker.log_dirs = list.split(',').map(path).collect();
         config.broker.metadata_dir = metadata_dir.map(path);
-        let dirs = LockedDirs::lock(&config).map_err(|error| error.to_string())?;
+        let mut dirs = LockedDirs::lock(&config).map_err(|error| error.to_string())?;
         let metadata = dirs.online()[0].to_owned();
-        node_file::open(&metadata, config.broker.node_id).unwrap();
+        let identity = dirs.open_metadata(config.broker.node_id).unwrap();
         node_file::keep_copy(&metadata).unwrap();
         let (extras, _) = dirs.open_extras(&vec![1; dirs.online().len()], false).unwrap();
+        dirs.adopt_extras(identity.directory);
         Ok(Opened { metadata, is_metadata_only: dirs.is_metadata_only, extras })
     }
 
@@ -129,5 +132,27 @@ fn metadata_log_dir_applies_only_to_a_new_broker() {
     ] {
         let opened = host.try_open(list, Some(wanted)).unwrap();
         assert_eq!((opened.metadata, opened.is_metadata_only), (host.path(actual), is_metadata_only));
+    }
+}
+
+#[test]
+fn a_cluster_member_keeps_its_data_directory_with_a_new_or_returning_metadata_directory() {
+    let mut host = Host::new();
+    let flags = [
+        ("interbroker.listen", "127.0.0.1:9192"),
+        ("interbroker.secret", "a secret that is long enough to pass"),
+    ];
+    let flags = flags.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    host.1 = Config::load(&ConfigSources { flags, ..ConfigSources::default() }).unwrap().broker.peers;
+    let id = host.open("a,b").extras[0].id;
+    let owner = |name| node_file::replica_key(&host.path(name)).unwrap().directory.to_string();
+    for (list, metadata) in [("b,new", "new"), ("a,b", "a")] {
+        assert_eq!(host.open(list).extras[0].id, id);
+        assert!(fs::read_to_string(host.path("b/node.json")).unwrap().contains(&owner(metadata)), "{list}");
+    }
+    assert_ne!(owner("a"), owner("new"));
+    host.open("x,y");
+    for list in ["b", "empty,b,y", "new,y"] {
+        assert!(host.try_open(list, None).is_err(), "{list}");
     }
 }

@@ -48,6 +48,9 @@ pub(super) fn verify_data_dirs<W: Write>(
 ) -> anyhow::Result<()> {
     let dirs = data_dirs(list)?;
     let image = image(&dirs.metadata, report, out)?;
+    for (path, what) in dirs.stale(Some(image.position().index)) {
+        report.damage(out, &path.display().to_string(), None, &what)?;
+    }
     let intents = MoveIntent::list(&ReadOnlyDisk::new(&dirs.metadata)).now_or_never();
     let intents = intents.expect("a disk that only reads never waits")?;
     for (root, id) in &dirs.all {
@@ -184,6 +187,7 @@ pub(in crate::log) fn image<W: Write>(
                 report.damage(out, &file, None, &error.to_string())?;
             }
         }
+        image.advance(entry.position);
     }
     Ok(image)
 }

@@ -1,0 +1,142 @@
+//! Advances the [start counter](StartCounter) of the broker's directories.
+//!
+//! A copy of a directory is recognized as stale only if the counter has advanced since it was taken. So the counter
+//! advances not only at startup, but also at shutdown, when a replica is added, and periodically under load.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::context::CoreContext;
+use super::last_write::LastWrite;
+use super::process::Node;
+use super::sync::local_lock::LocalLock;
+use crate::base::Signal;
+use crate::io::{DiskFault, Runtime};
+use crate::metadata::{Image, Partition};
+use crate::shard::StartCounter;
+
+/// The interval under load. Each advance replaces one small file per data directory and two in the metadata directory.
+const ADVANCE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long a slow disk may delay the startup or the shutdown of the other directories.
+const ADVANCE_WAIT: Duration = Duration::from_secs(2);
+
+/// Writes the start counters. It exists only on core 0.
+pub(super) struct StartCounterWriter<R: Runtime> {
+    context: Rc<CoreContext<R>>,
+    counter: RefCell<StartCounter>,
+    advancing: LocalLock,
+    /// The directories whose last write failed.
+    failing: RefCell<BTreeSet<usize>>,
+    /// The directories in which a write timed out. It could still overwrite a later counter, so they get none.
+    timed_out: RefCell<BTreeSet<usize>>,
+}
+
+impl<R: Runtime> StartCounterWriter<R> {
+    pub(super) fn new(context: &Rc<CoreContext<R>>) -> Rc<Self> {
+        Rc::new(StartCounterWriter {
+            context: context.clone(),
+            counter: RefCell::new(context.node.start_counter.clone()),
+            advancing: LocalLock::default(),
+            failing: RefCell::default(),
+            timed_out: RefCell::default(),
+        })
+    }
+
+    /// Advances the counter whenever that is due, until the broker stops.
+    pub(super) async fn run(self: Rc<Self>, last_write: LastWrite) {
+        let context = &self.context;
+        let (mut image, mut checked_at) = (Image::default(), context.monotonic());
+        while !context.is_stopping() {
+            let (metadata_applied, now) = (context.metadata_applied.wait(), context.monotonic());
+            let previous = std::mem::replace(&mut image, context.catalog().image().clone());
+            let mut is_due = self.is_outdated() && adds_replica(&context.node, &previous, &image);
+            drop(previous);
+            if now.since(checked_at) >= ADVANCE_INTERVAL {
+                is_due |= self.is_outdated() || !last_write.is_idle(checked_at);
+                checked_at = now;
+            }
+            if is_due {
+                self.advance().await;
+            }
+            context.wait_at_most(ADVANCE_INTERVAL - now.since(checked_at), metadata_applied).await;
+        }
+    }
+
+    /// Advances the counter, and waits at most [`ADVANCE_WAIT`] for that.
+    pub(super) async fn advance_now(self: &Rc<Self>) {
+        let done = Rc::new(Signal::new());
+        let (writer, notifier, finished) = (self.clone(), done.clone(), done.wait());
+        self.context.runtime.spawn(async move {
+            writer.advance().await;
+            notifier.notify();
+        });
+        self.context.wait_at_most(ADVANCE_WAIT, finished).await;
+    }
+
+    /// Whether the metadata directory's file lacks the latest metadata index or the latest ranges.
+    fn is_outdated(&self) -> bool {
+        self.counter.borrow().metadata_index() != self.context.catalog().image().position().index
+            || self.failing.borrow().contains(&0)
+    }
+
+    async fn advance(&self) {
+        let _advancing = self.advancing.lock().await;
+        let dirs = &self.context.node.log_dirs;
+        let online: Vec<usize> = (1..dirs.len()).filter(|&at| dirs[at].cores > 0).collect();
+        if self.context.node.read_only || (online.is_empty() && !self.is_outdated()) {
+            return;
+        }
+        let (ids, index) =
+            (online.iter().map(|&at| dirs[at].id), self.context.catalog().image().position().index);
+        let next = self.counter.borrow_mut().advance(ids, index, self.context.now());
+        let current = || self.counter.borrow().clone();
+        if !self.write(0, current()).await || online.is_empty() {
+            return;
+        }
+        let written = join_all(online.iter().map(|&at| self.write(at, next.clone()))).await;
+        for (&at, _) in online.iter().zip(written).filter(|(_, is_written)| *is_written) {
+            self.counter.borrow_mut().confirm(dirs[at].id);
+        }
+        self.write(0, current()).await;
+    }
+
+    /// Writes on one of the directory's own cores, so that a hung disk blocks no other. Returns whether it succeeded.
+    async fn write(&self, at: usize, counter: StartCounter) -> bool {
+        let dirs = &self.context.node.log_dirs;
+        let Some(core) = dirs.cores(at).next().filter(|_| !self.timed_out.borrow().contains(&at)) else {
+            return false;
+        };
+        let written = self
+            .context
+            .call_shard(core, move |shard| async move { shard.write_start_counter(&counter).await });
+        let Err(error) = written.await else {
+            self.failing.borrow_mut().remove(&at);
+            return true;
+        };
+        if error.fault == DiskFault::Timeout {
+            self.timed_out.borrow_mut().insert(at);
+        }
+        if self.failing.borrow_mut().insert(at) {
+            tracing::warn!(
+                path = dirs[at].path,
+                %error,
+                "failed to advance the start counter; a restore of only some log directories may go undetected"
+            );
+        }
+        false
+    }
+}
+
+/// Whether `new` assigns a replica to a directory of this broker that did not have it in `old`.
+fn adds_replica(node: &Node, old: &Image, new: &Image) -> bool {
+    let directory = |state: &Partition| node.has_replica(state).then(|| node.directory_of(state));
+    let mut changed = new.topics_unlike(Some(old)).flat_map(|topic| topic.keyed());
+    changed.any(|(key, state)| {
+        node.has_replica(state) && directory(state) != old.partition(key).and_then(directory)
+    })
+}

@@ -1,0 +1,3 @@
+//! Compares the log directories with what they should hold.
+
+pub(super) mod start_counter;
