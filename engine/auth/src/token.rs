@@ -28,6 +28,8 @@ pub enum TokenError {
     Signature,
     #[error("the token has no claim {0:?}")]
     NoClaim(String),
+    #[error("the token's claim {0:?} is not a number of seconds")]
+    NotNumeric(&'static str),
     #[error("the token has expired")]
     Expired,
     #[error("the token is not valid yet")]
@@ -180,14 +182,18 @@ pub fn verify(token: &str, keys: &KeySet, rules: &Rules, now_ms: i64) -> Result<
     keys.verify(&json(header)?, signed.as_bytes(), signature)?;
     let claims = json(claims)?;
     let missing = |name: &str| TokenError::NoClaim(name.to_owned());
-    let seconds = |name: &str| claims.get(name).and_then(Value::as_f64).map(|seconds| seconds as i64);
+    let seconds = |name: &'static str| match claims.get(name) {
+        // Some issuers write null for a claim that is not set.
+        None | Some(Value::Null) => Ok(None),
+        Some(value) => value.as_f64().map(|seconds| Some(seconds as i64)).ok_or(TokenError::NotNumeric(name)),
+    };
     let now = now_ms.div_euclid(1000);
-    let expires = seconds("exp").ok_or_else(|| missing("exp"))?;
-    seconds("iat").ok_or_else(|| missing("iat"))?;
+    let expires = seconds("exp")?.ok_or_else(|| missing("exp"))?;
+    seconds("iat")?.ok_or_else(|| missing("iat"))?;
     if expires.saturating_add(rules.skew_seconds) <= now {
         return Err(TokenError::Expired);
     }
-    if seconds("nbf").is_some_and(|from| from.saturating_sub(rules.skew_seconds) > now) {
+    if seconds("nbf")?.is_some_and(|from| from.saturating_sub(rules.skew_seconds) > now) {
         return Err(TokenError::NotYet);
     }
     if rules.issuer.as_deref().is_some_and(|issuer| claims.get("iss").and_then(Value::as_str) != Some(issuer))

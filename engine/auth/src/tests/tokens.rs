@@ -59,6 +59,9 @@ fn a_token_counts_if_all_of_it_fits() {
     for (from, to, error) in [
         ("1800000060", "1799999970", TokenError::Expired),
         ("\"iat\":1", "\"iat\":1,\"nbf\":1800000031", TokenError::NotYet),
+        ("\"iat\":1", "\"iat\":1,\"nbf\":\"1900000000\"", TokenError::NotNumeric("nbf")),
+        ("\"iat\":1", "\"iat\":true", TokenError::NotNumeric("iat")),
+        ("1800000060", "[1800000060]", TokenError::NotNumeric("exp")),
         ("https://issuer", "https://another", TokenError::Issuer),
         ("ringlog", "elsewhere", TokenError::Audience),
         ("alice", " ", TokenError::NoClaim("sub".to_owned())),
