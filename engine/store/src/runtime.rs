@@ -27,6 +27,7 @@ use rustix::thread::{CpuSet, sched_setaffinity};
 use crate::memory::region_bytes;
 use crate::pool::{POOL_BYTES_MIN, Pool};
 use crate::ring::{self, BLOCKING_THREADS, PinnedSends, Ring, Sleep};
+use crate::rlimit::MEMLOCK_MIN;
 use crate::watchdog::with_watch;
 
 pub use crate::ring::{
@@ -38,9 +39,6 @@ pub use async_task::Task;
 
 /// "Off": no executor runs that long without a visit to its rings.
 const PREEMPT_NEVER: Duration = Duration::from_secs(3600);
-
-/// glommio refuses to start below this much lockable memory, in bytes.
-const MEMLOCK_MIN: u64 = 512 * 1024;
 
 /// What glommio has of memory for transfers: beside a ring of our own it makes none.
 const GUEST_MEMORY: usize = 64 * 1024;
@@ -256,10 +254,9 @@ fn check_glommio_requirements() -> Result<(), StartError> {
     if !ring::is_linked() {
         return Err(other("this program was linked without --wrap (`store::ring`)"));
     }
-    probe_io_uring().map_err(StartError::IoUring)?;
     match raise_limit(Resource::Memlock) {
         Some(limit) if limit < MEMLOCK_MIN => Err(StartError::MemlockTooLow { limit, needed: MEMLOCK_MIN }),
-        _ => Ok(()),
+        _ => probe_io_uring().map(drop).map_err(StartError::IoUring),
     }
 }
 

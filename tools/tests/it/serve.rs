@@ -49,7 +49,9 @@ fn only_io_uring_needs_lockable_memory() {
         let output = command.args(["--set", "server.ring=io_uring"]).output().expect("a shell");
         is_refused(&output, "`ulimit -l");
     }
-    Process::run(command.args(["--set", "server.ring=epoll"])).expect("the broker starts").stop();
+    for ring in ["server.ring=epoll", "server.ring=auto"] {
+        Process::run(command.args(["--set", ring])).expect(ring).stop();
+    }
 }
 
 #[test]

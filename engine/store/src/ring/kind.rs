@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use io_uring::{IoUring, Probe, opcode};
 use rustix::process::Resource;
 
-use crate::rlimit::raise_limit;
+use crate::rlimit::{MEMLOCK_MIN, raise_limit};
 
 /// The I/O backend of a core. It performs disk I/O, and waits for sockets and timers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,7 +69,7 @@ impl IoUringUnavailable {
             // Some kernels charge the rings to the locked memory of the user.
             libc::ENOMEM => {
                 "raise the limit on locked memory with `ulimit -l` (systemd: LimitMEMLOCK, Docker: --ulimit \
-                 memlock), or run on fewer cores"
+                 memlock); io_uring needs at least 512 KiB, and more on many cores"
             }
             libc::EMFILE | libc::ENFILE => "raise the open file limit with `ulimit -n`",
             // Podman's default profile returns ENOSYS, like a kernel without io_uring.
@@ -84,7 +84,7 @@ impl IoUringUnavailable {
 /// Returns the best io_uring backend for this kernel. Only the first call in a process probes it.
 ///
 /// # Errors
-/// If io_uring is missing or too old, or any of its system calls is denied.
+/// If io_uring is missing or too old, any of its system calls is denied, or the limit on locked memory is too low.
 pub fn probe_io_uring() -> Result<RingKind, IoUringUnavailable> {
     static RESULT: OnceLock<Result<RingKind, IoUringUnavailable>> = OnceLock::new();
     let unavailable =
@@ -95,7 +95,7 @@ pub fn probe_io_uring() -> Result<RingKind, IoUringUnavailable> {
 /// Checks features instead of the kernel version, because distributions backport io_uring.
 fn probe() -> io::Result<RingKind> {
     // A low soft limit must not cause a fallback.
-    raise_limit(Resource::Memlock);
+    let memlock = raise_limit(Resource::Memlock);
     let ring = IoUring::new(1)?;
     ring.submit()?;
     let mut opcodes = Probe::new();
@@ -103,6 +103,9 @@ fn probe() -> io::Result<RingKind> {
     // This opcode identifies Linux 5.8, which glommio requires.
     if !opcodes.is_supported(opcode::Tee::CODE) {
         return Err(io::Error::from_raw_os_error(libc::EOPNOTSUPP));
+    }
+    if memlock.is_some_and(|limit| limit < MEMLOCK_MIN) {
+        return Err(io::Error::from_raw_os_error(libc::ENOMEM));
     }
     // Linux 5.12 replaced io_uring's worker threads. glommio was designed for the earlier ones.
     Ok(if ring.params().is_feature_native_workers() { RingKind::Own } else { RingKind::Glommio })
