@@ -102,6 +102,14 @@ pub(super) fn key(name: &str) -> Option<Key> {
     ALL.iter().find(|(_, names, _)| names.contains(&name)).map(|(key, ..)| *key)
 }
 
+/// A name from a property file, or a placeholder if it does not look like a setting. A secret that was pasted without line
+/// continuations is parsed as a series of names.
+pub(super) fn displayed(name: &str) -> &str {
+    let is_plausible = name.contains('.')
+        && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c));
+    if is_plausible || key(name).is_some() { name } else { "[hidden]" }
+}
+
 /// The name that was probably meant.
 pub(super) fn nearest(name: &str) -> Option<&'static str> {
     let known = ALL.iter().flat_map(|(_, names, _)| names.iter());

@@ -69,7 +69,7 @@ impl ProfileSettings {
     pub fn redacted(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| {
             let is_hidden = names::is_secret(name) || names::key(name).is_none();
-            (name.as_str(), if is_hidden { "[hidden]" } else { value })
+            (names::displayed(name), if is_hidden { "[hidden]" } else { value })
         })
     }
 }

@@ -8,6 +8,7 @@ use perf::address::broker_address;
 use perf::security::profiles::{ProfileSettings, ProfileStore};
 use serde_json::{Value, json};
 
+use super::debug::redact;
 use super::exit::UsageError;
 use super::output::{OutputArgs, OutputFormat, print_json};
 use super::table::table;
@@ -160,11 +161,12 @@ fn list(store: &ProfileStore, format: OutputFormat) -> anyhow::Result<()> {
 fn print(store: &ProfileStore, name: &str, format: OutputFormat) -> anyhow::Result<()> {
     let path = store.path(name)?;
     let settings = ProfileSettings::read(&path)?;
+    let shown = settings.redacted().map(|(name, value)| (name, redact::text(value)));
     if format.is_json() {
-        let settings: Value = settings.redacted().collect();
+        let settings: Value = shown.collect();
         print_json([("name", name.into()), ("path", path.to_string_lossy().into()), ("settings", settings)]);
     } else {
-        let rows: Vec<_> = settings.redacted().map(|(name, value)| vec![name.into(), value.into()]).collect();
+        let rows: Vec<_> = shown.map(|(name, value)| vec![name.into(), value]).collect();
         print!("{}\n\n{}", path.display(), table(&["NAME", "VALUE"], &rows));
     }
     Ok(())

@@ -1,8 +1,9 @@
-//! Removes secrets from diagnostics. Where a name is ambiguous, its value is hidden.
+//! Removes secrets from diagnostics. Where a name is ambiguous or unknown, its value is hidden.
 
 use std::cmp::Reverse;
 use std::sync::LazyLock;
 
+use engine::config::broker;
 use regex::Regex;
 use serde_json::Value;
 
@@ -10,6 +11,9 @@ const HIDDEN: &str = "[hidden]";
 
 /// Replacing shorter values would mostly hit unrelated text.
 const KNOWN_VALUE_BYTES_MIN: usize = 4;
+
+/// Shorter values of unknown settings stay in logs, because most are words such as `true` or `INFO`.
+const UNKNOWN_SETTING_BYTES_MIN: usize = 16;
 
 /// Parts of the names of settings that may hold secrets. `opts` covers JVM options.
 const SECRET_WORDS: [&str; 10] =
@@ -19,10 +23,12 @@ const SECRET_WORDS: [&str; 10] =
 const PUBLIC_ENDINGS: [&str; 5] = [".location", ".filename", ".type", ".algorithm", ".ms"];
 
 /// Secrets that are recognizable in any text, each with its replacement.
-static PATTERNS: LazyLock<[(Regex, &str); 5]> = LazyLock::new(|| {
+static PATTERNS: LazyLock<[(Regex, &str); 7]> = LazyLock::new(|| {
     [
         (r"(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|\z)", HIDDEN),
         (r"(://)[^/\s,]+@", "${1}[hidden]@"),
+        (r#"(://[^\s"?]*\?)[^\s"]+"#, "${1}[hidden]"),
+        (r"((?-u:\b)(?:Bearer|Basic) )\S+", "${1}[hidden]"),
         (r"eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_.-]+", HIDDEN),
         (r"(LoginModule\s+(?i-u:required|requisite|sufficient|optional)).*", "$1 [hidden]"),
         // Quoting varies, so the rest of the line is hidden.
@@ -45,6 +51,11 @@ impl Redactor {
         for (name, mut value) in settings {
             if is_secret(&name) || !name.contains('.') && value.contains('"') {
                 self.remember(&value);
+                HIDDEN.clone_into(&mut value);
+            } else if !is_known(&name) {
+                if value.len() >= UNKNOWN_SETTING_BYTES_MIN {
+                    self.remember(&value);
+                }
                 HIDDEN.clone_into(&mut value);
             }
             lines.extend([&name, "=", &value, "\n"]);
@@ -81,14 +92,25 @@ impl Redactor {
     }
 }
 
+/// Whether a name from a file or the environment is a broker setting. Any other may hold a plug-in's credentials.
+fn is_known(name: &str) -> bool {
+    let dotted = |name: &str| name.to_ascii_lowercase().replace("__", ".").replace('_', ".");
+    let name = dotted(name);
+    broker::defs().iter().filter_map(|def| name.strip_suffix(&dotted(def.name))).any(|prefix| {
+        let prefix =
+            prefix.trim_start_matches("ringlog.").trim_start_matches("kafka.").trim_start_matches("cfg.");
+        prefix.is_empty() || prefix.starts_with("listener.name.") && prefix.ends_with('.')
+    })
+}
+
 fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace('_', ".");
     SECRET_WORDS.iter().any(|word| name.contains(word))
         && !PUBLIC_ENDINGS.iter().any(|end| name.ends_with(end))
 }
 
-/// Hides private keys, tokens, credentials in URLs and assignments of passwords.
-pub(super) fn text(text: &str) -> String {
+/// Hides private keys, tokens, the credentials and queries of URLs, and assignments of passwords.
+pub(in crate::cli) fn text(text: &str) -> String {
     PATTERNS
         .iter()
         .fold(text.to_owned(), |text, (pattern, with)| pattern.replace_all(&text, *with).into_owned())

@@ -8,6 +8,8 @@ use super::{World, said};
 const CONFIG: &str = "# was hunter1
 num.partitions=7
 ssl.key.password=hunter2
+rsm.config.storage.azure.connection.string=AccountName=a;AccountKey=hunter6
+sasl.oauthbearer.jwks.endpoint.url=https://127.0.0.1:1/jwks?api_key=hunter7
 listener.name.a.plain.sasl.jaas.config=a.PlainLoginModule required \\
   user_bob=\"hunter3\";
 ";
@@ -24,6 +26,7 @@ fn a_bundle_has_the_cluster_state_but_no_secrets_or_records() {
     );
     let mut command = world.command(&line.split(' ').collect::<Vec<_>>());
     command.current_dir(dir.path()).env("KAFKA_CLIENT_PASSWORDS", "hunter4,hunter5");
+    command.env("KAFKA_OTEL_HEADERS", "x-id=hunter8").env("KAFKA_CFG_NODE_ID", "4");
     let result = said(command.output().unwrap());
     assert_eq!(result.code, Some(0), "{}", result.err);
 
@@ -32,6 +35,8 @@ fn a_bundle_has_the_cluster_state_but_no_secrets_or_records() {
     assert!(!archive.contains("hunter"));
     for expected in [
         "num.partitions=7",
+        "KAFKA_CFG_NODE_ID=4",
+        "https://127.0.0.1:1/jwks?[hidden]",
         r#""topic": "orders""#,
         "started with [hidden]",
         "KAFKA_CLIENT_PASSWORDS=[hidden]",

@@ -41,3 +41,19 @@ fn the_current_profile_applies_unless_other_brokers_are_given() {
     ok("profile delete sasl");
     assert!(run("profile current").err.contains("no profile is current"));
 }
+
+#[test]
+fn a_printed_profile_hides_url_credentials_and_a_pasted_key() {
+    let home = tempfile::tempdir().unwrap();
+    let properties = "sasl.oauthbearer.token.endpoint.url=https://id:hunter1@127.0.0.1:1/t?code=hunter2\n\
+                      ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nMC4hunter3\n-----END PRIVATE KEY-----\n";
+    std::fs::write(home.path().join("client"), properties).unwrap();
+    let shown = ["create p --command-config client", "print", "print --format json"].map(|line| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        command.current_dir(home.path()).env("XDG_CONFIG_HOME", home.path());
+        let result = said(command.arg("profile").args(line.split(' ')).output().unwrap());
+        assert_eq!(result.code, Some(0), "{line}: {}", result.err);
+        result.out + &result.err
+    });
+    assert!(shown[1].contains("127.0.0.1:1/t") && !shown.concat().contains("hunter"), "{shown:?}");
+}
