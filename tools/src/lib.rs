@@ -4,9 +4,11 @@
 //! |---|---|
 //! | [`cli`] | Argument parsing, the client and admin commands, and exit codes |
 //! | [`log`] | Offline inspection and verification of data directories |
+//! | `printable` | Escaping of untrusted text for the terminal |
 //!
 //! The `server` crate implements the broker. The `perf` crate implements `bench`, `report` and the Kafka client that
 //! the commands use.
 
 pub mod cli;
 pub mod log;
+mod printable;

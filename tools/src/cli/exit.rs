@@ -1,10 +1,24 @@
 //! Exit codes: the lab's table, and the code of a broker that did not start.
 
-pub use perf::exit::{FAILED, INTERRUPTED, PRECONDITION, USAGE, UsageError, sentence};
+pub use perf::exit::{FAILED, INTERRUPTED, PRECONDITION, USAGE, UsageError};
+use perf::load::client::ClientError;
 use server::StartError;
+
+use crate::printable::printable;
 
 /// A cluster that is not well, as `cluster status` found: a check of its data, like others.
 pub const UNWELL: u8 = perf::exit::DATA_CHECK;
+
+/// An error and its causes, escaped for the terminal. Local errors keep their line breaks, which lay out excerpts and
+/// suggestions. A broker's rejection does not, because it can quote a name that a client chose.
+#[must_use]
+pub fn sentence(error: &anyhow::Error) -> String {
+    let text = perf::exit::sentence(error);
+    if error.chain().any(|cause| matches!(cause.downcast_ref(), Some(ClientError::Refused { .. }))) {
+        return printable(&text);
+    }
+    text.lines().map(printable).collect::<Vec<_>>().join("\n")
+}
 
 /// The code of an error that ends the program.
 #[must_use]

@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use serde_json::{Map, Value};
 
 use super::exit::UsageError;
+use crate::printable::{printable, printable_json};
 
 /// The version of the JSON that `--format json` prints: raised when a key goes or changes its meaning.
 const SCHEMA_VERSION: u32 = 1;
@@ -56,7 +57,7 @@ pub(super) fn print_json<const N: usize>(fields: [(&str, Value); N]) {
     let mut object = Map::new();
     object.insert("schema_version".to_owned(), SCHEMA_VERSION.into());
     object.extend(fields.into_iter().map(|(key, value)| (key.to_owned(), value)));
-    println!("{}", Value::Object(object));
+    println!("{}", printable_json(&Value::Object(object)));
 }
 
 /// Asks before something is lost. `what` is what would be done, as in "delete topic orders".
@@ -64,7 +65,7 @@ pub(super) fn confirm(what: &str) -> anyhow::Result<()> {
     if !std::io::stdin().is_terminal() {
         return Err(UsageError::new("cannot ask for confirmation without a terminal; pass --yes").into());
     }
-    eprint!("{what}? [y/N] ");
+    eprint!("{}? [y/N] ", printable(what));
     std::io::stderr().flush()?;
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;

@@ -12,7 +12,7 @@ use super::output::print_json;
 use super::quorum::{DedicatedController, Quorum};
 use super::reassign::{OngoingReassignment, moves};
 use super::replica_lag::ReplicaLags;
-use super::table::{counted, folded, table_within};
+use super::table::{counted, folded, painted_table, table_within};
 
 /// Partitions that are named for people; programs get all of them.
 const ROWS_MAX: usize = 20;
@@ -158,7 +158,7 @@ impl ClusterStatus {
         if rows.is_empty() {
             String::new()
         } else {
-            table_within(width, &["CONTROLLER", "ADDRESS", "ROLE"], &rows)
+            painted_table(width, &["CONTROLLER", "ADDRESS", "ROLE"], &rows)
         }
     }
 
@@ -215,7 +215,7 @@ impl ClusterStatus {
             .collect();
         rows.sort_by_key(|(node, _)| *node);
         let rows: Vec<_> = rows.into_iter().map(|(_, cells)| cells).collect();
-        table_within(room, &["BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "ROLE"], &rows)
+        painted_table(room, &["BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "ROLE"], &rows)
     }
 
     /// Everything for people, in so many columns.

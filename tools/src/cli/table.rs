@@ -6,6 +6,8 @@ use terminal_size::{Width, terminal_size_of};
 
 use perf::color::columns;
 
+use crate::printable::printable;
+
 /// Between two columns.
 const GAP: usize = 2;
 
@@ -21,7 +23,8 @@ pub(super) fn terminal_columns() -> Option<usize> {
     terminal_size_of(out).map(|(Width(columns), _)| usize::from(columns)).filter(|columns| *columns > 0)
 }
 
-/// Lines up `rows` under `heads`; in a terminal that is too narrow, long cells go on below.
+/// Lines up `rows` under `heads`; in a terminal that is too narrow, long cells go on below. Control characters
+/// in cells are escaped.
 pub(super) fn table(heads: &[&str], rows: &[Vec<String>]) -> String {
     table_within(terminal_columns(), heads, rows)
 }
@@ -37,11 +40,20 @@ fn widths(heads: &[&str], rows: &[Vec<String>]) -> Vec<usize> {
 
 /// How many columns the table takes if nothing is broken.
 pub(super) fn table_columns(heads: &[&str], rows: &[Vec<String>]) -> usize {
-    widths(heads, rows).iter().sum::<usize>() + GAP * heads.len().saturating_sub(1)
+    widths(heads, &escaped(rows)).iter().sum::<usize>() + GAP * heads.len().saturating_sub(1)
 }
 
 /// As [`table`], in so many columns.
 pub(super) fn table_within(room: Option<usize>, heads: &[&str], rows: &[Vec<String>]) -> String {
+    painted_table(room, heads, &escaped(rows))
+}
+
+fn escaped(rows: &[Vec<String>]) -> Vec<Vec<String>> {
+    rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()).collect()
+}
+
+/// Like [`table_within`], but keeps the colors of cells. No cell may contain text that a client chose.
+pub(super) fn painted_table(room: Option<usize>, heads: &[&str], rows: &[Vec<String>]) -> String {
     let mut widths = widths(heads, rows);
     if let Some(room) = room {
         narrow(&mut widths, room.saturating_sub(GAP * heads.len().saturating_sub(1)));

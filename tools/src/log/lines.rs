@@ -4,6 +4,8 @@ use std::io::{self, BufWriter, Write};
 
 use serde_json::{Map, Value};
 
+use crate::printable::{printable, printable_json};
+
 /// A sink of lines.
 pub(super) struct LinePrinter<W: Write> {
     to: BufWriter<W>,
@@ -25,14 +27,14 @@ impl<W: Write> LinePrinter<W> {
             let mut object = Map::new();
             object.insert("kind".to_owned(), kind.into());
             object.extend(fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
-            serde_json::to_writer(&mut self.to, &object)?;
+            write!(self.to, "{}", printable_json(&Value::Object(object)))?;
         } else {
             write!(self.to, "{lead}")?;
             for (i, (name, value)) in fields.iter().enumerate() {
                 let gap = if i == 0 && lead.is_empty() { "" } else { " " };
                 match value {
-                    Value::String(text) => write!(self.to, "{gap}{name}: {text}")?,
-                    value => write!(self.to, "{gap}{name}: {value}")?,
+                    Value::String(text) => write!(self.to, "{gap}{name}: {}", printable(text))?,
+                    value => write!(self.to, "{gap}{name}: {}", printable_json(value))?,
                 }
             }
         }

@@ -6,6 +6,7 @@ use super::membership::{Member, SHARE};
 use super::view::{GroupDescription, PartitionProgress};
 use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::{counted, folded, table_columns, table_within, terminal_columns};
+use crate::printable::printable;
 
 /// What is not known.
 const NOTHING: &str = "-";
@@ -39,17 +40,17 @@ fn print_one(view: &GroupDescription) {
         view.lag_seconds().map(|s| format!(" ({s:.1} s)")).unwrap_or_default(),
     );
     let room = terminal_columns();
-    println!("{}", folded(&lead, " · ", room));
+    println!("{}", folded(&printable(&lead), " · ", room));
     if !view.rows.is_empty() {
         print!("{}", partitions(view, room));
     }
     for member in &view.members {
-        let name = format!("member {} ({} {})", member.id, member.client_id, member.host);
+        let name = printable(&format!("member {} ({} {})", member.id, member.client_id, member.host));
         if let Some(tasks) = &member.tasks {
-            println!("{name} in process {}", tasks.process);
+            println!("{name} in process {}", printable(&tasks.process));
             let roles = [("active", &tasks.active), ("standby", &tasks.standby), ("warm-up", &tasks.warmup)];
             for (role, tasks) in roles.into_iter().filter(|(_, tasks)| !tasks.is_empty()) {
-                println!("  {role} tasks: {}", tasks.join(" "));
+                println!("  {role} tasks: {}", printable(&tasks.join(" ")));
             }
         } else if member.parts.values().all(Vec::is_empty) {
             println!("{name} has no partitions assigned");
@@ -96,7 +97,13 @@ fn partitions(view: &GroupDescription, room: Option<usize>) -> String {
     }
     let mut out = table_within(room, &heads[..8], &rows);
     for (at, m) in view.members.iter().enumerate() {
-        out.push_str(&format!("#{} {}\n   {} at {}\n", at + 1, m.id, m.client_id, m.host));
+        out.push_str(&format!(
+            "#{} {}\n   {} at {}\n",
+            at + 1,
+            printable(&m.id),
+            printable(&m.client_id),
+            printable(&m.host)
+        ));
     }
     out
 }

@@ -31,6 +31,7 @@ use super::names::Groups;
 use super::output::{OutputArgs, confirm, print_json};
 use super::pattern::Pattern;
 use super::table::table;
+use crate::printable::printable;
 
 /// `ringlog group`
 #[derive(Args, Clone, Debug)]
@@ -150,13 +151,13 @@ pub fn run(args: &GroupArgs) -> anyhow::Result<()> {
             for group in names {
                 match delete(&mut cluster, &group) {
                     Err(ClientError::Refused { code: ErrorCode::GroupIdNotFound, .. }) if *if_exists => {
-                        eprintln!("{group} does not exist");
+                        eprintln!("{} does not exist", printable(&group));
                         continue;
                     }
                     done => done?,
                 }
                 if !look.is_json() {
-                    println!("deleted {group}");
+                    println!("deleted {}", printable(&group));
                 }
                 deleted.push(group);
             }

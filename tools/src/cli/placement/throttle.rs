@@ -12,6 +12,7 @@ use wire::describe_configs::{RESOURCE_BROKER, RESOURCE_TOPIC};
 use crate::cli::cluster::Cluster;
 use crate::cli::config::change::{ConfigChange, apply};
 use crate::cli::config::settings::{Resource, Setting, is_set, settings};
+use crate::printable::printable;
 
 /// Set cluster-wide, because a broker that is down when the moves end would keep a rate of its own.
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
@@ -60,7 +61,7 @@ impl Throttle {
         if self.previous_rates.is_none() {
             let previous = read(cluster, &all_brokers(), RATES)?;
             for (name, value) in RATES.iter().zip(&previous).filter(|(_, value)| !value.is_empty()) {
-                eprintln!("replacing {name}={value} until the moves end");
+                eprintln!("replacing {name}={} until the moves end", printable(value));
             }
             self.previous_rates = Some(previous);
         }

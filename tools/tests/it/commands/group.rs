@@ -107,3 +107,24 @@ fn names_may_follow_an_option_as_with_kafkas_tools() {
     world.refused(&["topic", "describe"], 2, "<TOPICS>");
     world.refused(&["group", "reset-offsets", "--topic", "orders", "--to-latest"], 2, "<GROUP>");
 }
+
+#[test]
+fn names_that_clients_chose_cannot_control_the_terminal() {
+    const NAME: &str = "é\u{1b}c\u{9b}\u{202e}\nforged";
+    let world = World::start();
+    world.topic("orders", &[1]);
+    let client_id = format!("client.id={NAME}");
+    let _members = [(); 2].map(|()| world.spawn(&["consume", "-t", "orders", "-g", NAME, "-X", &client_id]));
+    assert_eq!(world.await_group(NAME, "Stable", 2)["group"], NAME, "JSON keeps the exact name");
+    for args in
+        [&["list"][..], &["list", "--format", "json"], &["describe", NAME], &["delete", NAME, "--yes"]]
+    {
+        let result = world.run(&[&["group"], args].concat());
+        let text = result.out + &result.err;
+        assert!(text.contains('é') && text.contains(r"\nforged"), "{args:?}: {text:?}");
+        assert!(
+            !text.contains(['\u{1b}', '\u{9b}', '\u{202e}']) && !text.contains("\nforged"),
+            "{args:?}: {text:?}"
+        );
+    }
+}

@@ -1,0 +1,24 @@
+//! Escapes text that a client chose, such as a group ID, so that it cannot control the terminal or forge lines of output.
+
+/// Control characters, line separators, and the marks that reorder the text around them.
+fn needs_escape(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+fn replace(text: &str, escape: fn(char) -> String) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
+        if needs_escape(c) { out.push_str(&escape(c)) } else { out.push(c) }
+    }
+    out
+}
+
+/// The text on one line, with escapes such as `\n` and `\u{1b}`.
+pub(crate) fn printable(text: &str) -> String {
+    replace(text, |c| c.escape_default().to_string())
+}
+
+/// The value as compact JSON. `serde_json` escapes only the control characters below U+0020.
+pub(crate) fn printable_json(value: &serde_json::Value) -> String {
+    replace(&value.to_string(), |c| format!("\\u{:04x}", u32::from(c)))
+}
