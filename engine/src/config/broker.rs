@@ -93,7 +93,7 @@ pub struct BrokerSettings {
     pub connections_per_ip_max: u32,
     /// `max.connections.per.ip.overrides`.
     pub connections_per_ip_overrides: BTreeMap<IpAddr, u32>,
-    /// `listener.name.NAME.max.connections`.
+    /// `listener.name.NAME.max.connections` and `listener.name.NAME.max.connection.creation.rate`.
     pub connections_per_listener: ListenerConnectionLimits,
     /// `max.connection.creation.rate`, a second; `None` is no limit.
     pub connection_rate_max: Option<u32>,
@@ -344,7 +344,7 @@ impl BrokerSettings {
             value_type: Kind::Text.value_type(),
             synonyms: Vec::new(),
             documentation: match connection_limits::limited_listener(name) {
-                Some(_) => "Maximum number of concurrent connections to this listener.".to_owned(),
+                Some((_, def)) => def.doc.to_owned(),
                 None => "Unknown setting, stored without effect.".to_owned(),
             },
         });

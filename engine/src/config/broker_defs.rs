@@ -111,7 +111,7 @@ pub(super) const DEFS: &[Def] = &[
         Kind::List(&[]),
         Some(""),
         "The absolute paths of log directories that get no new replicas, or * for the whole broker. Existing \
-         replicas stay. Set it dynamically, so that the other brokers see it.",
+         replicas stay.",
     ),
     Def::new(
         "default.replication.factor",
@@ -362,7 +362,7 @@ pub(super) const DEFS: &[Def] = &[
         Kind::Int(0, i32::MAX),
         Some("2147483647"),
         "Maximum number of new client connections per second. Excess connections are delayed for up to \
-         one second or closed.",
+         one second or closed. Use listener.name.NAME.max.connection.creation.rate to also limit a single listener.",
     ),
     Def::new("max.connections", Kind::Int(1, i32::MAX), Some("2147483647"), "Maximum number of concurrent connections. Use listener.name.NAME.max.connections to also limit a \
         single listener."),
@@ -457,7 +457,7 @@ pub(super) const DEFS: &[Def] = &[
         "offsets.topic.replication.factor",
         Kind::Short(1, i16::MAX),
         Some("3"),
-        "Replication factor of __consumer_offsets, capped at the number of live brokers. Applies only \
+        "Replication factor of __consumer_offsets, capped at the number of uncordoned brokers. Applies only \
          when the topic is created.",
     )
     .fixed(),
@@ -562,7 +562,7 @@ pub(super) const DEFS: &[Def] = &[
         "transaction.state.log.replication.factor",
         Kind::Short(1, i16::MAX),
         Some("3"),
-        "Replication factor of __transaction_state, capped at the number of live brokers. Applies only \
+        "Replication factor of __transaction_state, capped at the number of uncordoned brokers. Applies only \
          when the topic is created.",
     )
     .fixed(),

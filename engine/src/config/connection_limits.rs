@@ -7,19 +7,39 @@ use super::def::{ConfigError, Def, Kind, list_items};
 
 pub(super) const OVERRIDES: &str = "max.connections.per.ip.overrides";
 
-/// The definition of `listener.name.NAME.max.connections`.
-pub(super) static PER_LISTENER: Def = Def::new("max.connections", Kind::Int(0, i32::MAX), None, "");
+const COUNT: &str = "max.connections";
+const RATE: &str = "max.connection.creation.rate";
 
-/// The listener that a setting limits, if it is `listener.name.NAME.max.connections`.
-pub(super) fn limited_listener(setting: &str) -> Option<&str> {
-    setting.strip_prefix("listener.name.")?.strip_suffix(".max.connections")
+/// The limits that can follow `listener.name.NAME.`.
+static PER_LISTENER: [Def; 2] = [
+    Def::new(
+        COUNT,
+        Kind::Int(0, i32::MAX),
+        None,
+        "Maximum number of concurrent connections to this listener.",
+    ),
+    Def::new(
+        RATE,
+        Kind::Int(0, i32::MAX),
+        None,
+        "Maximum number of new connections to this listener per second.",
+    ),
+];
+
+/// The listener that a setting limits, and the definition of the limit.
+pub(super) fn limited_listener(setting: &str) -> Option<(&str, &'static Def)> {
+    let rest = setting.strip_prefix("listener.name.")?;
+    PER_LISTENER.iter().find_map(|def| Some((rest.strip_suffix(def.name)?.strip_suffix('.')?, def)))
 }
 
-/// The limits of listeners, by their upper-case names.
+/// A listener's upper-case name and the name of one of its limits.
+type LimitKey = (String, &'static str);
+
+/// The connection limits of listeners.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ListenerConnectionLimits {
-    at_start: BTreeMap<String, u32>,
-    dynamic: BTreeMap<String, u32>,
+    at_start: BTreeMap<LimitKey, u32>,
+    dynamic: BTreeMap<LimitKey, u32>,
 }
 
 impl ListenerConnectionLimits {
@@ -39,17 +59,29 @@ impl ListenerConnectionLimits {
         }
     }
 
-    /// The limit of a listener, if it has one.
+    /// A listener's limit on concurrent connections, if it has one.
     #[must_use]
     pub fn get(&self, listener: &str) -> Option<u32> {
-        self.dynamic.get(listener).or(self.at_start.get(listener)).copied()
+        self.limit(listener, COUNT)
+    }
+
+    /// A listener's limit on new connections per second, if it has one. As for the whole broker, 0 counts as 1.
+    #[must_use]
+    pub fn rate(&self, listener: &str) -> Option<u32> {
+        self.limit(listener, RATE).map(|rate| rate.max(1))
+    }
+
+    fn limit(&self, listener: &str, name: &'static str) -> Option<u32> {
+        let key = (listener.to_owned(), name);
+        self.dynamic.get(&key).or(self.at_start.get(&key)).copied()
     }
 }
 
-fn listener_limits(settings: &BTreeMap<String, String>) -> impl Iterator<Item = (String, u32)> {
-    settings
-        .iter()
-        .filter_map(|(name, value)| Some((limited_listener(name)?.to_ascii_uppercase(), value.parse().ok()?)))
+fn listener_limits(settings: &BTreeMap<String, String>) -> impl Iterator<Item = (LimitKey, u32)> {
+    settings.iter().filter_map(|(name, value)| {
+        let (listener, def) = limited_listener(name)?;
+        Some(((listener.to_ascii_uppercase(), def.name), value.parse().ok()?))
+    })
 }
 
 /// Parses [`OVERRIDES`]. `default` is `max.connections.per.ip`.

@@ -85,7 +85,7 @@ pub(super) fn find_or_keep(name: &str, value: &str) -> Result<&'static Def, Conf
 
 /// The definition of a listener-prefixed setting that has an effect.
 fn of_listener(name: &str) -> Option<&'static Def> {
-    let limit = connection_limits::limited_listener(name).map(|_| &connection_limits::PER_LISTENER);
+    let limit = connection_limits::limited_listener(name).map(|(_, def)| def);
     limit.or_else(|| security_values::of_listener(name))
 }
 

@@ -165,13 +165,14 @@ impl Meters {
         }))
     }
 
-    /// A connection comes from an address, to a broker that takes `rate_max` a second: how long it waits. `None`: it is closed, and
-    /// counts for nothing.
+    /// Charges a new connection to its address, the broker and its listener, which is given by name and rate. Returns
+    /// how long the connection must wait, or `None` if it must be closed, in which case it is not charged.
     #[must_use]
     pub fn connect(
         &self,
         quotas: &Quotas,
         rate_max: Option<u32>,
+        listener: Option<(&str, u32)>,
         address: IpAddr,
         now: Instant,
     ) -> Option<Duration> {
@@ -182,6 +183,7 @@ impl Meters {
         let meters = [
             own.map(|rate| self.of(QUOTA, rate.get(), [Some(&address), None])),
             rate_max.map(|rate| self.of(QUOTA, rate.into(), [None, None])),
+            listener.map(|(name, rate)| self.of(QUOTA, rate.into(), [None, Some(name)])),
         ];
         let take =
             |amount| meters.iter().flatten().map(|meter| meter.take(now, amount)).max().unwrap_or_default();

@@ -76,7 +76,7 @@ async fn greet(
 ) -> Result<Client, CloseReason> {
     let client = conn.client.clone();
     if client.migrated_at.is_none() {
-        let Some(wait) = service.admit(client.peer) else {
+        let Some(wait) = service.admit(client.peer, client.listener) else {
             connection_log::refused(
                 client.peer,
                 &"the connection rate exceeds connection_creation_rate or max.connection.creation.rate",

@@ -388,6 +388,28 @@ fn a_listener_has_its_own_connection_limit() {
 }
 
 #[test]
+fn a_listener_has_its_own_connection_rate() {
+    const RATE: &str = "listener.name.plaintext.max.connection.creation.rate";
+    let broker = Broker::start(&[]);
+    let serves_burst = || {
+        let mut burst: Vec<Client> = (0..30).map(|_| broker.client()).collect();
+        burst
+            .iter_mut()
+            .rev()
+            .all(|client| client.try_call(3, &wire::api_versions::Request::default()).is_ok())
+    };
+    let mut client = broker.client();
+    assert_eq!(
+        set(&mut client, THIS, "listener.name.other.max.connection.creation.rate", "1").0,
+        ErrorCode::None
+    );
+    assert!(serves_burst());
+    assert_eq!(set(&mut client, THIS, RATE, "1").0, ErrorCode::None);
+    assert!(!serves_burst());
+    assert_eq!(set(&mut client, THIS, RATE, "fast").0, ErrorCode::InvalidConfig);
+}
+
+#[test]
 fn the_limit_of_connections_can_be_altered_while_they_are_open() {
     let mut broker = Broker::start_on("0,1", &[]);
     let mut client = broker.client();

@@ -69,7 +69,7 @@ pub trait Service<R: Runtime>: Clone + 'static {
 
     /// Applies connection rate limits to a new connection. Returns how long to wait before reading from it, or `None`
     /// if it must be closed.
-    fn admit(&self, peer: SocketAddr) -> Option<Duration>;
+    fn admit(&self, peer: SocketAddr, listener: usize) -> Option<Duration>;
 
     /// Creates the state for a new connection, or for one that migrated from another core.
     fn open(&self, client: Client) -> Self::Session;

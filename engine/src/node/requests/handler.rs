@@ -209,11 +209,13 @@ impl<R: Runtime> RequestHandler<R> {
 impl<R: Runtime> Service<R> for RequestHandler<R> {
     type Session = ConnectionState<R>;
 
-    fn admit(&self, peer: SocketAddr) -> Option<Duration> {
+    fn admit(&self, peer: SocketAddr, listener: usize) -> Option<Duration> {
         let (catalog, meters) = (self.core.catalog(), &self.core.node.clients.meters);
+        let name = self.core.node.settings.listeners[listener].name.as_str();
         meters.connect(
             catalog.image().quotas(),
             catalog.broker().connection_rate_max,
+            catalog.broker().connections_per_listener.rate(name).map(|rate| (name, rate)),
             peer.ip(),
             self.core.monotonic(),
         )

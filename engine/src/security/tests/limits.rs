@@ -85,7 +85,8 @@ fn an_address_opens_so_many_connections_a_second() {
     let entity = QuotaEntity { ip: Some(QuotaEntityName::Default), ..QuotaEntity::default() };
     let amounts = [(Quota::Connections.name().to_owned(), QuotaValue::new(2.0))];
     let (quotas, meters) = (Quotas::from([(entity, amounts.into())]), Meters::default());
-    let open = |ms, ip: IpAddr| meters.connect(&quotas, Some(5), ip, at(ms)).map(|wait| wait.as_millis());
+    let open =
+        |ms, ip: IpAddr| meters.connect(&quotas, Some(5), None, ip, at(ms)).map(|wait| wait.as_millis());
     assert_eq!([0; 6].map(|ms| open(ms, HERE)), [Some(0), Some(0), Some(500), Some(1000), None, None]);
     let other = [127, 0, 0, 2].into();
     assert_eq!(
@@ -94,4 +95,12 @@ fn an_address_opens_so_many_connections_a_second() {
         "another one waits for the broker's rate alone"
     );
     assert_eq!(open(2000, HERE), Some(0), "those that were closed count for nothing");
+}
+
+#[test]
+fn listeners_do_not_share_their_connection_rates() {
+    let (quotas, meters) = (Quotas::new(), Meters::default());
+    let open =
+        |name| meters.connect(&quotas, None, Some((name, 1)), HERE, at(0)).map(|wait| wait.as_millis());
+    assert_eq!(["A", "A", "A", "B"].map(open), [Some(0), Some(1000), None, Some(0)]);
 }
