@@ -244,3 +244,18 @@ fn bitnami_variables_require_client_certificates() {
         assert_eq!(tls.client_auth, auth::tls::ClientAuth::Required, "{variable}");
     }
 }
+
+#[test]
+fn api_versions_during_a_sasl_exchange_gets_an_error_before_the_connection_closes() {
+    let broker = Broker::start(&[
+        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.jaas.config=PlainLoginModule required user_a=\"hush\";",
+    ]);
+    let mut client = broker.client();
+    client.call(1, &sasl_handshake::Request { mechanism: "PLAIN" });
+    let body = client.call(2, &wire::api_versions::Request::default());
+    let response = wire::api_versions::Response::decode(2, &mut Reader::new(&body)).unwrap();
+    assert_eq!(response.error_code, ErrorCode::IllegalSaslState);
+    assert!(client.is_closed());
+}

@@ -13,6 +13,11 @@ use crate::metadata::{Image, TRANSACTION_VERSION, TRANSACTION_VERSION_MAX};
 use crate::telemetry::ClientSoftware;
 
 pub(crate) fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
+    if call.session.login.as_ref().is_some_and(|login| login.is_under_way()) {
+        let version = if call.header.is_served() { call.version() } else { 0 };
+        call.respond_with_version(version, &Response::advertised(ErrorCode::IllegalSaslState, &[]));
+        return Err(RequestError::Unauthenticated);
+    }
     let keys = advertised_keys(call.core.catalog().image());
     if !call.header.is_served() {
         // The body cannot be decoded, because its version is unknown.

@@ -18,7 +18,8 @@ pub(crate) fn check<R: Runtime>(
     let is_allowed = match key {
         ApiKey::SaslAuthenticate => login.is_under_way() || login.mechanism().is_some(),
         ApiKey::SaslHandshake => !login.is_under_way(),
-        ApiKey::ApiVersions => !login.is_under_way() && !is_expired,
+        // During a SASL exchange, the handler sends an error and closes the connection.
+        ApiKey::ApiVersions => login.is_under_way() || !is_expired,
         _ => login.mechanism().is_some() && !login.is_under_way() && !is_expired,
     };
     if is_allowed { Ok(()) } else { Err(RequestError::Unauthenticated) }

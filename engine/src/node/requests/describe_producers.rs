@@ -1,4 +1,4 @@
-//! DescribeProducers (61): returns the idempotent and transactional producer state of partitions.
+//! DescribeProducers (61): returns the idempotent and transactional producer state of partitions, from any replica.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -48,8 +48,11 @@ async fn describe<R: Runtime>(
     remaining: &mut usize,
 ) -> PartitionResult<'static> {
     let mut result = PartitionResult { partition_index: index, ..PartitionResult::default() };
-    match partition_lookup::find_as_leader(core, catalog, topic, index) {
+    match partition_lookup::find(catalog, topic, index) {
         Err(code) => result.error_code = code,
+        Ok((_, state)) if !state.replicas.contains(&core.node.id) => {
+            result.error_code = ErrorCode::NotLeaderOrFollower
+        }
         Ok(_) if *remaining == 0 => {
             result.error_code = ErrorCode::InvalidRequest;
             result.error_message =

@@ -1,5 +1,5 @@
 //! ListOffsets (2): finds the earliest or latest offset, the record with the largest timestamp, or the first record
-//! at or after a timestamp.
+//! at or after a timestamp. Replication does not use this API, so the request's replica ID is ignored.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -33,9 +33,6 @@ struct OffsetQuery {
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let version = call.version();
     let request: Request<'_> = call.decode()?;
-    if request.replica_id >= 0 {
-        return Err(RequestError::FromReplica);
-    }
     let catalog = call.core.catalog();
     let (committed, permit) = (request.isolation_level == 1, call.permit());
     let listed = request.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name, p.partition_index)));

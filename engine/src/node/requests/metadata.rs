@@ -55,7 +55,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         include_operations: request.include_topic_authorized_operations,
         auto_create: request.allow_auto_topic_creation && catalog.broker().auto_create_topics,
     };
-    let topics = match (listed, requested) {
+    let mut topics: Vec<Topic<'_>> = match (listed, requested) {
         (Some(listed), _) if has_unsupported_ids => listed.iter().map(ids_unsupported).collect(),
         (_, Some(requested)) => {
             let (mut described, mut pacer) =
@@ -75,6 +75,9 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             all.into_iter().map(|entry| describer.describe(entry)).collect()
         }
     };
+    if version == 0 {
+        topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(omit_offline_replicas);
+    }
     let response = Response {
         brokers: view
             .nodes(catalog.image())
@@ -97,6 +100,16 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     };
     call.respond(&response);
     Ok(())
+}
+
+/// Clients of version 0 expect to find every replica in the broker list.
+fn omit_offline_replicas(partition: &mut Partition) {
+    for nodes in [&mut partition.replica_nodes, &mut partition.isr_nodes] {
+        nodes.retain(|node| !partition.offline_replicas.contains(node));
+    }
+    if !partition.offline_replicas.is_empty() && !partition.error_code.is_err() {
+        partition.error_code = ErrorCode::ReplicaNotAvailable;
+    }
 }
 
 /// Returns the requested topics without duplicates, as Kafka does. Otherwise a small request that repeats a large
