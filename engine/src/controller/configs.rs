@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::cordon::CORDONED;
 use super::maintenance::is_in_maintenance;
 use super::membership::{PARTITIONS_AT_ONCE, preferred_leader_changes};
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision};
@@ -50,6 +51,20 @@ impl Alteration {
     #[must_use]
     pub fn is_maintenance_only(&self) -> bool {
         matches!(self, Alteration::Incremental(_)) && self.names() == [MAINTENANCE]
+    }
+
+    /// The list of paths that the change puts into `cordoned.log.dirs`.
+    #[must_use]
+    pub fn cordoned_paths(&self) -> Option<&str> {
+        match self {
+            Alteration::Incremental(ops) => ops.iter().find_map(|(name, op)| match op {
+                AlterOp::Set(paths) | AlterOp::Append(paths) if name == CORDONED => Some(paths.as_str()),
+                _ => None,
+            }),
+            Alteration::Replace(values) => {
+                values.iter().find(|(name, _)| name == CORDONED).map(|(_, paths)| paths.as_str())
+            }
+        }
     }
 
     fn names(&self) -> Vec<&str> {

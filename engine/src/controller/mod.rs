@@ -9,6 +9,7 @@
 //! | `create`, `create_partitions`, `delete`, `names`, `configs` | topics and dynamic configuration |
 //! | `replica_placer`, `placement`, `move_to_core` | assignment of partitions to brokers and cores |
 //! | `directory_placer`, `directories` | assignment of replicas to log directories, and directory failures |
+//! | `cordon` | log directories and brokers that get no new replicas |
 //! | `reassign`, `balance` | partition reassignments and rebalance plans |
 //! | `start`, `membership`, `unregister` | broker registration, fencing and removal |
 //! | `isr`, `eligible` | the ISR and the eligible leader replicas (ELR) |
@@ -24,6 +25,7 @@
 
 pub mod balance;
 mod configs;
+mod cordon;
 mod create;
 mod create_partitions;
 mod data_loss;
@@ -54,6 +56,7 @@ mod version;
 mod voters;
 
 pub use configs::{AlterConfigs, AlterTarget, Alteration, alter_configs};
+pub use cordon::{LocalCordon, is_cordoned, is_directory_cordoned};
 pub use create::{CreateTopic, CreatedTopic, create_topics};
 pub use create_partitions::{NewPartitions, add_partitions};
 pub use data_loss::{accept_loss_record, demote_elr_record, resign_record};
@@ -88,9 +91,11 @@ pub use version::{
 };
 pub use voters::{VoterReadiness, next_voters};
 
+use std::collections::BTreeSet;
+
 use crate::base::{NodeId, ProducerId};
 use crate::config::{BrokerSettings, ConfigError};
-use crate::metadata::{BrokerDirectory, ConfigResource, DirectoryHealth, Image, MetadataRecord};
+use crate::metadata::{Image, MetadataRecord};
 
 /// The maximum number of partitions in a topic.
 pub const PARTITIONS_PER_TOPIC_MAX: usize = 10_000;
@@ -100,9 +105,6 @@ pub const PARTITIONS_PER_REQUEST_MAX: usize = 20_000;
 
 /// The maximum number of partitions per core. Even an idle partition uses memory, file descriptors and disk space.
 pub const PARTITIONS_PER_CORE_MAX: usize = 20_000;
-
-/// The setting that keeps new replicas out of log directories.
-const CORDONED: &str = "cordoned.log.dirs";
 
 /// The number of producer IDs allocated to a broker at a time.
 pub const PRODUCER_ID_BLOCK: i64 = 1000;
@@ -123,24 +125,19 @@ impl ControllerContext<'_> {
         self.settings.node_id
     }
 
-    /// The unfenced brokers, sorted by ID. This broker is also included if it has no session, as when it is standalone.
-    fn live_brokers(&self) -> Vec<NodeId> {
-        let mut live: Vec<NodeId> = live_brokers(self.image).collect();
-        if self.image.session(self.node()).is_none()
-            && self.settings.roles.is_broker()
-            && let Err(at) = live.binary_search(&self.node())
-        {
-            live.insert(at, self.node());
-        }
-        live
+    /// The nodes that can host replicas, including fenced ones. This broker counts even before it has registered.
+    fn brokers(&self) -> BTreeSet<NodeId> {
+        let registered = self.image.brokers().filter(|(_, broker)| !broker.is_dedicated_controller());
+        let own = self.settings.roles.is_broker() && self.image.session(self.node()).is_none();
+        registered.map(|(node, _)| node).chain(own.then_some(self.node())).collect()
     }
 
-    /// The highest possible replication factor for a new partition: the number of live, uncordoned brokers.
+    /// The highest possible replication factor for a new partition: the number of uncordoned brokers.
     fn replicas_max(&self) -> usize {
-        self.live_brokers().into_iter().filter(|node| !is_cordoned(self.image, *node)).count()
+        self.brokers().into_iter().filter(|node| !is_cordoned(self.image, *node)).count()
     }
 
-    /// The replication factor for an internal topic: `wanted`, capped at the number of available brokers. The cap lets
+    /// The replication factor for an internal topic: `wanted`, capped at the number of uncordoned brokers. The cap lets
     /// Kafka's default of three work on a single broker.
     #[must_use]
     pub fn internal_replication(&self, wanted: i16) -> i16 {
@@ -159,36 +156,6 @@ pub fn live_brokers(image: &Image) -> impl Iterator<Item = NodeId> {
 #[must_use]
 pub fn has_replicas(image: &Image, node: NodeId) -> bool {
     image.topics().flat_map(|topic| &topic.partitions).any(|partition| partition.replicas.contains(&node))
-}
-
-/// Whether a broker is excluded from automatic replica placement (KIP-1066). Manual assignments may still use it.
-#[must_use]
-pub fn is_cordoned(image: &Image, node: NodeId) -> bool {
-    let is_unusable = |directory: &BrokerDirectory| {
-        directory.is_metadata_only
-            || directory.health == DirectoryHealth::Offline
-            || is_directory_cordoned(image, node, &directory.path)
-    };
-    match image.directories(node) {
-        [] => cordoned_paths(image, node).is_some(),
-        directories => directories.iter().all(is_unusable),
-    }
-}
-
-/// Whether the log directory at `path` is cordoned. On a broker with one directory, any non-empty value cordons it.
-#[must_use]
-pub fn is_directory_cordoned(image: &Image, node: NodeId, path: &str) -> bool {
-    let names_it = |item: &str| item == "*" || item.trim_end_matches('/') == path.trim_end_matches('/');
-    cordoned_paths(image, node).is_some_and(|paths| {
-        image.directories(node).is_empty() || paths.split(',').map(str::trim).any(names_it)
-    })
-}
-
-fn cordoned_paths(image: &Image, node: NodeId) -> Option<&String> {
-    let set = |resource| image.configs(resource)?.get(CORDONED);
-    set(ConfigResource::Broker(node))
-        .or_else(|| set(ConfigResource::AllBrokers))
-        .filter(|paths| !paths.is_empty())
 }
 
 /// The controller's result for a request: metadata records to commit, and a response for each item.

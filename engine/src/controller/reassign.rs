@@ -15,6 +15,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::cordon::cordoned_message;
 use super::maintenance::is_in_maintenance;
 use super::{
     ControllerContext, ControllerError, ControllerErrorKind, Decision, PARTITIONS_PER_CORE_MAX,
@@ -167,6 +168,9 @@ fn check(
         };
         if broker.is_dedicated_controller() {
             return refuse(format!("node {} is a dedicated controller and cannot host replicas", node.0));
+        }
+        if !old.replicas.contains(node) && is_cordoned(image, *node) {
+            return refuse(cordoned_message(*node));
         }
         // This quadratic scan is bounded by the cluster size, because all earlier items are distinct, known brokers.
         if wanted[..at].contains(node) {

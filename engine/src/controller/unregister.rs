@@ -1,6 +1,7 @@
 //! Permanently removes a broker. Only its dynamic configuration remains, in case the broker ID is reused.
 
-use super::{CORDONED, ControllerError, ControllerErrorKind};
+use super::cordon::{CORDONED, unpublish_records};
+use super::{ControllerError, ControllerErrorKind};
 use crate::base::NodeId;
 use crate::config::MAINTENANCE;
 use crate::metadata::{ConfigResource, Image, MetadataRecord};
@@ -50,6 +51,7 @@ pub fn unregister(
         .into_iter()
         .filter(is_set)
         .map(remove)
+        .chain(unpublish_records(image, node))
         .chain([MetadataRecord::BrokerUnregistered { node }])
         .collect())
 }

@@ -7,6 +7,8 @@ use uuid::Uuid;
 
 use super::directory_status::DirectoryStatus;
 use crate::base::CoreId;
+use crate::config::BrokerSettings;
+use crate::controller::LocalCordon;
 use crate::metadata::{BrokerDirectory, DirectoryHealth, locate};
 use crate::shard::SpaceTurns;
 
@@ -101,6 +103,11 @@ impl LogDirs {
             health: if dir.cores == 0 { DirectoryHealth::Offline } else { DirectoryHealth::Healthy },
         };
         self.iter().filter(|_| self.len() > 1).map(register).collect()
+    }
+
+    /// The cordon of these directories. `settings` must not include dynamic overrides.
+    pub(super) fn cordon(&self, settings: &BrokerSettings) -> LocalCordon {
+        LocalCordon::new(settings, self.iter().map(|dir| dir.path.clone()).collect())
     }
 
     fn first_core(&self, index: usize) -> u16 {

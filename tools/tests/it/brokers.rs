@@ -324,6 +324,10 @@ fn a_cluster_outlives_the_broker_that_it_began_with() {
     ringlog(&at[0], "produce -t old", "kept\n");
     let others = [Broker::join(dir.path(), 2, (b, Some(a)), e), Broker::join(dir.path(), 3, (c, Some(a)), f)];
     others.iter().for_each(|broker| broker.until_said("ready BROKERS=", 1));
+    ringlog(&at[2], "config set broker/2 cordoned.log.dirs=*", "");
+    let planned = ringlog(&at[2], "topic alter old --replication-factor 2 --dry-run", "");
+    assert!(planned.contains("1,3"), "the plan avoids the cordoned broker: {planned}");
+    ringlog(&at[2], "config set broker/2 cordoned.log.dirs=", "");
     ringlog(&at[1], "topic alter old --replication-factor 3", "");
     until("three vote, and have the topic", || {
         let status = ringlog(&at[0], "cluster", "");

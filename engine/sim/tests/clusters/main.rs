@@ -17,6 +17,7 @@ mod join;
 mod lanes;
 mod metadata_faults;
 mod monitoring;
+mod placement;
 mod planted_bugs;
 mod reassign;
 mod replication;

@@ -161,8 +161,8 @@ fn a_fenced_broker_does_not_assign_new_partitions_to_itself() {
         let state = cluster.state(PartitionKey { topic, index });
         assert!(!state.replicas.contains(&NodeId(1)), "{state:?}");
     }
-    let three = CreateTopic { replication_factor: 3, ..topic_request("three", 1) };
-    assert_eq!(error_kind(cluster.create_one(three)), ControllerErrorKind::InvalidReplicationFactor);
+    let four = CreateTopic { replication_factor: 4, ..topic_request("four", 1) };
+    assert_eq!(error_kind(cluster.create_one(four)), ControllerErrorKind::InvalidReplicationFactor);
     cluster.fence(&registration(2, 1), &[3]);
     cluster.fence(&registration(3, 1), &[]);
     assert_eq!(
@@ -179,21 +179,16 @@ fn a_fenced_broker_does_not_assign_new_partitions_to_itself() {
 }
 
 #[test]
-fn adding_partitions_needs_a_live_broker_for_each_replica() {
+fn a_new_replica_on_a_fenced_broker_starts_outside_the_isr() {
     let (mut cluster, key) = Cluster::with_three_brokers();
     let wanted = [NewPartitions { name: "t".into(), partitions: 4, assignments: None }];
     cluster.fence(&registration(3, 1), &[1, 2]);
-    let refused = add_partitions(cluster.cx(), &wanted, &[], false);
-    assert_eq!(refused.records, []);
-    assert_eq!(
-        error_kind(refused.replies.into_iter().next().unwrap()),
-        ControllerErrorKind::InvalidReplicationFactor
-    );
-    cluster.register(&registration(3, 2), false);
     let grown = add_partitions(cluster.cx(), &wanted, &[], false);
     cluster.apply(&grown.records);
     let last = PartitionKey { index: 3, ..key };
-    assert_eq!(cluster.state(last).replicas.len(), 3);
+    assert_eq!(cluster.state(last).replicas[2], NodeId(3));
+    assert_eq!(cluster.state(last).isr, cluster.state(last).replicas[..2]);
+    assert_eq!(cluster.cx().internal_replication(3), 3);
 }
 
 #[test]

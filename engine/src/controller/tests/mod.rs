@@ -18,9 +18,11 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
+use super::cordon::CORDONED;
 use super::*;
 use crate::base::TopicId;
 use crate::config::{Layer, Origin};
+use crate::metadata::{BrokerDirectory, ConfigResource, DirectoryHealth};
 
 /// A single broker with its image.
 struct Cluster {

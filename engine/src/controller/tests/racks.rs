@@ -68,7 +68,7 @@ fn an_internal_topic_gets_its_replicas_in_other_racks_first() {
 }
 
 #[test]
-fn a_cordoned_broker_gets_only_explicitly_assigned_replicas() {
+fn a_cordoned_broker_gets_no_new_replicas() {
     let mut cluster = with_racks(&["a", "b", "c"]);
     cordon(&mut cluster, 3);
     let all = placed(&mut cluster, "t", 10, 2);
@@ -78,13 +78,15 @@ fn a_cordoned_broker_gets_only_explicitly_assigned_replicas() {
     assert_eq!(cluster.cx().internal_replication(3), 2);
     assert_eq!(raise_replication(cluster.cx(), "t", 3), None);
     let by_name = CreateTopic { assignments: vec![(0, vec![NodeId(3)])], ..CreateTopic::with_defaults("v") };
-    cluster.create_one(by_name).expect("a manual assignment may use a cordoned broker");
+    assert_eq!(error_kind(cluster.create_one(by_name)), ControllerErrorKind::InvalidReplicaAssignment);
 }
 
 #[test]
 fn unregistering_a_broker_removes_its_cordon() {
     let mut cluster = with_racks(&["a", "b"]);
     cordon(&mut cluster, 2);
+    let settings = Cluster::new(&[("node.id", "2"), (CORDONED, "*")]).settings;
+    cluster.apply(&LocalCordon::new(&settings, vec!["/data".into()]).records(&cluster.image));
     cluster.fence(&registration(2, 1), &[1]);
     let gone = unregister(&cluster.image, NodeId(2), &[NodeId(1)]).expect("the broker has no replicas");
     cluster.apply(&gone);

@@ -105,6 +105,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         let relaxed = stored.topics().filter(|entry| entry.settings.is_relaxed());
         was_relaxed.extend(relaxed.map(|entry| entry.topic.id));
         drop(stored);
+        let cordon = self.context.node.log_dirs.cordon(&self.context.node.settings);
         loop {
             let metadata_applied = self.context.metadata_applied.wait();
             let next = |catalog: &Catalog| {
@@ -139,6 +140,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                 records
                     .extend(crate::metadata::cluster_name::initial_record(catalog.image(), catalog.broker()));
                 records.extend(directories);
+                records.extend(cordon.records(catalog.image()));
                 records
             };
             let is_registered = next(&self.context.catalog()).is_empty();

@@ -63,6 +63,24 @@ pub(crate) fn unsupported(resource_type: i8) -> ApiError {
     (ErrorCode::InvalidRequest, format!("unsupported config resource type {resource_type}"))
 }
 
+/// Rejects a cordon of an unknown path. The metadata does not have all of this broker's paths, so the controller cannot.
+fn check_cordon<R: Runtime>(
+    core: &Core<R>,
+    target: &AlterTarget,
+    alteration: &Alteration,
+) -> Result<(), ApiError> {
+    let Some(paths) = alteration.cordoned_paths() else { return Ok(()) };
+    let catalog = core.catalog();
+    let image = catalog.image();
+    let others = match target {
+        AlterTarget::Broker(_) => Vec::new(),
+        AlterTarget::AllBrokers => image.brokers().flat_map(|(node, _)| image.directories(node)).collect(),
+        _ => return Ok(()),
+    };
+    let cordon = core.node.log_dirs.cordon(&core.node.settings);
+    cordon.check(paths, &others).map_err(|message| (ErrorCode::InvalidRequest, message))
+}
+
 /// Applies the alterations, or only validates them if `validate_only` is set. Returns one result per input. Inputs
 /// that are already errors are passed through.
 pub(crate) async fn alter<R: Runtime>(
@@ -70,6 +88,9 @@ pub(crate) async fn alter<R: Runtime>(
     requested: Vec<Result<(AlterTarget, Alteration), ApiError>>,
     validate_only: bool,
 ) -> Vec<Result<(), ApiError>> {
+    let check =
+        |(target, alteration)| check_cordon(core, &target, &alteration).map(|()| (target, alteration));
+    let requested: Vec<_> = requested.into_iter().map(|item| item.and_then(check)).collect();
     let valid: Vec<AlterConfigs> = requested
         .iter()
         .filter_map(|a| a.as_ref().ok())

@@ -106,6 +106,7 @@ pub(super) async fn boot<D: Disk>(
         }
     }
     let mut image = member.durable_image().clone();
+    setup.log_dirs().cordon(&setup.settings).warn_about_unknown_paths(&image);
     let stored_progress = if membership.is_standalone() { None } else { ProgressFile::read(disk).await };
     let stored_progress = stored_progress.unwrap_or_default();
     let node = Arc::new(Node {
@@ -275,6 +276,7 @@ async fn append_start_records<D: Disk>(
             if image.partition(*key).is_some_and(|old| old.core != state.core))
     });
     append_all(voter, &records).await?;
+    append_all(voter, &setup.log_dirs().cordon(&setup.settings).records(&image)).await?;
     Ok(moves)
 }
 

@@ -152,7 +152,7 @@ fn forget(cluster: &mut Cluster, leaving: DepartingBroker, stop: &AtomicBool) ->
     Ok(PlanOutcome::Done)
 }
 
-/// Closes or opens a broker for new replicas. One that is gone gets none anyway, and other brokers than ours may not know of it.
+/// Cordons or uncordons a broker. Does nothing if the broker is down or does not support the setting.
 pub(super) fn cordon(cluster: &mut Cluster, node: i32, changes: &[ConfigChange]) -> anyhow::Result<()> {
     let broker = Resource { kind: RESOURCE_BROKER, name: node.to_string() };
     // A starting broker is listed in the metadata shortly before it accepts connections.

@@ -21,7 +21,7 @@ pub(super) mod maintenance;
 pub(super) mod move_partitions;
 pub(super) mod rebalance;
 mod show;
-mod survey;
+pub(super) mod survey;
 mod throttle;
 mod voter_handover;
 

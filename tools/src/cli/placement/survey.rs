@@ -113,6 +113,13 @@ pub(super) fn survey(
     Ok(ClusterSurvey { members, holdings, places, leaderless })
 }
 
+/// The live brokers that accept new replicas. A broker that cannot be asked is included, and the controller decides.
+pub(in crate::cli) fn uncordoned_brokers(cluster: &mut Cluster) -> Vec<i32> {
+    let mut nodes = cluster.nodes();
+    nodes.retain(|node| !disk(cluster, *node, &mut HashMap::new()).is_ok_and(|disk| disk.is_cordoned));
+    nodes
+}
+
 /// Who shall have a partition, also while replicas are on their way.
 fn wanted(partition: &PartitionInfo, moving: Option<&OngoingReassignment>) -> Vec<NodeId> {
     let stays = |node: &i32| moving.is_none_or(|moves| !moves.removing.contains(node));

@@ -16,6 +16,7 @@ use crate::cli::config::settings::Resource;
 use crate::cli::exit::UsageError;
 use crate::cli::names::Topics;
 use crate::cli::output::{OutputFormat, confirm, print_json};
+use crate::cli::placement::survey::uncordoned_brokers;
 use crate::cli::reassign::reassign;
 use crate::cli::table::table;
 use crate::cli::time_args::TimestampArg;
@@ -120,7 +121,7 @@ pub(super) fn run(cluster: &mut Cluster, args: &AlterArgs, look: OutputFormat) -
         // With the partitions that were just added.
         let there = cluster.topics(None)?;
         let chosen: Vec<TopicInfo> = there.iter().filter(|t| names.contains(&t.name)).cloned().collect();
-        moved = plan(&cluster.nodes(), &there, &chosen, factor.into())?;
+        moved = plan(&uncordoned_brokers(cluster), &there, &chosen, factor.into())?;
         if !args.dry_run && !moved.is_empty() {
             let wanted = moved.iter().map(|(place, replicas)| (place.clone(), Some(replicas.clone())));
             reassign(cluster, &wanted.collect())?;

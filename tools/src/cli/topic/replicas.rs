@@ -11,19 +11,13 @@ pub(super) type Plan = BTreeMap<NamedPartition, Vec<i32>>;
 /// replica but where there are too many, and then those go that are out of sync.
 ///
 /// # Errors
-/// There are not as many brokers.
+/// There are too few `nodes`, which are the brokers that accept new replicas.
 pub(super) fn plan(
     nodes: &[i32],
     there: &[TopicInfo],
     topics: &[TopicInfo],
     factor: usize,
 ) -> anyhow::Result<Plan> {
-    if factor > nodes.len() {
-        anyhow::bail!(
-            "replication factor {factor} exceeds the number of available brokers ({})",
-            nodes.len()
-        );
-    }
     let mut held: BTreeMap<i32, usize> = nodes.iter().map(|node| (*node, 0)).collect();
     for node in there.iter().flat_map(|topic| &topic.partitions).flat_map(|p| &p.replicas) {
         *held.entry(*node).or_default() += 1;
@@ -34,7 +28,12 @@ pub(super) fn plan(
             let mut replicas = kept(partition, factor);
             while replicas.len() < factor {
                 let free = nodes.iter().filter(|node| !replicas.contains(node));
-                let next = *free.min_by_key(|node| held[node]).expect("there are enough brokers");
+                let Some(&next) = free.min_by_key(|node| held[node]) else {
+                    anyhow::bail!(
+                        "replication factor {factor} exceeds the number of available brokers ({})",
+                        replicas.len()
+                    );
+                };
                 *held.entry(next).or_default() += 1;
                 replicas.push(next);
             }

@@ -113,7 +113,7 @@ pub(super) async fn create(
     }
 }
 
-/// Creates a topic of which the broker that joins has a replica, as soon as it is there.
+/// Creates a topic of which the broker that joins has a replica, as soon as it is there. The other replicas may be down.
 pub(super) async fn create_late(brokers: &Brokers, name: &str, topic: Topic, mut random: Random) {
     const VERSION: i16 = 7;
     loop {
@@ -139,6 +139,33 @@ pub(super) async fn create_late(brokers: &Brokers, name: &str, topic: Topic, mut
         if brokers.newest().is_some_and(|image| image.topic(name).is_some()) {
             return;
         }
+    }
+}
+
+/// Checks that a topic can have a replica on every broker, although machine `absent` is down.
+pub(super) async fn check_creation_without(
+    brokers: &Brokers,
+    absent: usize,
+    random: &mut Random,
+) -> CheckResult {
+    const VERSION: i16 = 7;
+    let replication_factor = brokers.count as i16;
+    let topic = create_topics::Topic {
+        name: "everywhere",
+        num_partitions: 1,
+        replication_factor,
+        ..Default::default()
+    };
+    let request = create_topics::Request { topics: vec![topic], timeout_ms: 30_000, validate_only: true };
+    let body = brokers.request((absent + 1) % brokers.count, (VERSION, &request), random).await;
+    // The quorum may still be electing a controller.
+    let Some(body) = body else { return Ok(()) };
+    let response =
+        create_topics::Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
+    match response.topics.first().ok_or("the response lacks the topic")?.error_code {
+        ErrorCode::None => Ok(()),
+        code if code.is_retriable() => Ok(()),
+        code => Err(format!("CreateTopics failed with {code:?} while machine {absent} is down")),
     }
 }
 

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use engine::metadata::{Image, PartitionState};
 
-use super::admin::{LOSSY, create_first, create_internal, create_late, set_flush_messages};
+use super::admin::{
+    LOSSY, check_creation_without, create_first, create_internal, create_late, set_flush_messages,
+};
 use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
 use super::invariants::{check_rest, check_shown, note_losses};
@@ -140,6 +142,7 @@ impl Run<'_> {
             self.brokers.trace(|| format!("all is healed, but machine {absent} is down"));
             self.machines.stop(absent, Shutdown::Kill);
             self.come_to_rest(Some(absent))?;
+            self.call(async move |brokers, random| check_creation_without(brokers, absent, random).await)?;
             self.machines.start_after(absent, 0);
         }
         self.brokers.trace(|| "all is healed".to_owned());
