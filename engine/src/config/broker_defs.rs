@@ -95,7 +95,8 @@ pub(super) const DEFS: &[Def] = &[
         Kind::List(&[]),
         Some(""),
         "Inter-broker addresses (HOST:PORT) of a cluster that a broker with an empty data directory joins. One running broker is \
-         enough. New brokers that all list each other's controller listeners, and their own, create a cluster together.",
+         enough. New brokers that all list each other's controller listeners, and their own, create a cluster together. \
+         An initial voter creates a cluster only after each of these nodes has reported that it has none.",
     )
     .fixed(),
     Def::new(

@@ -151,3 +151,45 @@ fn brokers_that_list_each_other_as_bootstrap_servers_create_one_cluster() {
     all.into_iter().for_each(|(machine, starting)| finish_start(&mut cluster, machine, starting));
     cluster.create_replicated("orders", 1, 3);
 }
+
+#[test]
+fn a_sole_initial_voter_waits_for_its_bootstrap_servers_and_rejoins_their_cluster() {
+    let mut cluster = with_one_record(1, BROKERS);
+    (0..BROKERS).for_each(|machine| cluster.universe.net().close_port(machine, true));
+    cluster.kill(0);
+    cluster.universe.machine(0).exchange_disk();
+    cluster.give_directory(0);
+    let peers = PeerSetup { bootstrap: (1..BROKERS).map(Net::address).collect(), ..cluster.peers_of(0) };
+    let starting = start(&cluster, 0, id(0), peers);
+    cluster.universe.pass(WHOLE);
+    assert!(!starting.is_ready(), "it created a second cluster");
+    (0..BROKERS).for_each(|machine| cluster.universe.net().close_port(machine, false));
+    cluster.universe.pass(WHOLE);
+    finish_start(&mut cluster, 0, starting);
+    assert_eq!((cluster.in_sync("orders"), cluster.produce("orders", "new")), (3, Some(1)));
+}
+
+#[test]
+fn initial_voters_create_a_cluster_once_every_bootstrap_server_has_reported_none() {
+    for voters in [1, 3] {
+        let mut cluster = Cluster::found(3, 0, voters + 1);
+        let mut all: Vec<Starting> = Vec::new();
+        for machine in 0..=voters {
+            assert!(all.iter().all(|starting| !starting.is_ready()), "machine {machine} was not asked");
+            cluster.give_directory(machine);
+            let others = |count| (0..count).filter(move |other| *other != machine);
+            let peers = PeerSetup {
+                brokers: others(voters).map(|other| (NodeId(id(other)), Net::address(other))).collect(),
+                is_listed_voter: machine < voters,
+                bootstrap: others(voters + 1).map(Net::address).collect(),
+                ..cluster.peers_of(machine)
+            };
+            all.push(start(&cluster, machine, id(machine), peers));
+            cluster.universe.pass(2 * SETTLED);
+        }
+        all.into_iter()
+            .enumerate()
+            .for_each(|(machine, starting)| finish_start(&mut cluster, machine, starting));
+        assert_eq!(incarnations(&cluster).len(), voters + 1);
+    }
+}

@@ -2,10 +2,9 @@
 //!
 //! A broker with stored metadata resumes its previous cluster and role. With an empty data directory, its settings
 //! decide:
-//! - If they name no other broker, it joins the cluster of a broker that connects within [`DISCOVERY_WINDOW`].
-//!   Otherwise it creates a cluster that others can join.
-//! - If they list it among several initial voters, it creates a cluster once it has reached all of them, or joins the
-//!   cluster that they already have.
+//! - If they name no other broker, or list it as an initial voter, it may create a cluster. It first needs a response
+//!   from every other initial voter and bootstrap server, however long that takes. If one of them has a cluster, or a
+//!   member of a cluster dials it as a registered node, it joins that cluster instead.
 //! - If they name only other brokers, it joins the cluster of the first one that responds.
 //!
 //! A voter is identified by its broker id and directory id, so the quorum never relies on a vote that was lost with a
@@ -22,7 +21,7 @@ use std::cell::Cell;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::{Either, select, select_all};
+use futures_util::future::{Either, join, select, select_all};
 use uuid::Uuid;
 
 use super::metadata_repair::repair_metadata;
@@ -39,12 +38,12 @@ use crate::node::peers::handshake::{PeerConnectError, accept_handshake, initiate
 use crate::node::peers::queues::PeerSetup;
 use crate::node::start::setup::Setup;
 use crate::peer::{
-    AcceptingBroker, ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker,
-    OutboundHandshake,
+    AcceptingBroker, ConnectingBroker, DialTarget, HandshakeError, HandshakeRefusal, InboundHandshake,
+    LocalBroker, OutboundHandshake,
 };
 
-/// How long a broker with an empty directory listens before it creates a cluster alone. A running cluster dials a
-/// missing member at least every 3 s.
+/// How long a sole voter or a dedicated controller listens before it creates a cluster, because its settings need not
+/// name the brokers. A running cluster dials a missing member at least every 3 s.
 const DISCOVERY_WINDOW: Duration = Duration::from_millis(3_200);
 
 /// The cluster that a broker belongs to.
@@ -178,7 +177,7 @@ pub(in crate::node) async fn find_cluster<R: Runtime, N: Network>(
             peers
                 .status
                 .set("checking whether an existing cluster expects this node, before creating a new one");
-            let existing = runtime.limited(DISCOVERY_WINDOW, discover(runtime, network, setup, peers)).await;
+            let existing = discover(runtime, network, setup, peers).await;
             let voters = if existing.is_some() { Vec::new() } else { vec![own] };
             bind(disk, &voters).await?;
             (existing.unwrap_or(setup.cluster), voters)
@@ -209,14 +208,14 @@ fn other_initial_voters(peers: &PeerSetup) -> Vec<(Option<NodeId>, &Address)> {
     }
 }
 
-/// Waits for evidence that this broker's cluster already exists, and returns its id. The first broker of a cluster that
+/// Returns the id of the cluster that already exists, or `None` if a sole voter may create one. The first broker of a cluster that
 /// grew has no other broker in its settings, so a replaced disk looks like a first start.
 async fn discover<R: Runtime, N: Network>(
     runtime: &R,
     network: &N,
     setup: &Setup,
     peers: &PeerSetup,
-) -> Uuid {
+) -> Option<Uuid> {
     let (myself, log_limiter) = (handshake_identity(setup, peers), LogRateLimiter::default());
     // A peer without a cluster would count this directory among its initial voters.
     let screen = async |peer: &ConnectingBroker| peer.cluster.is_none().then_some(HandshakeRefusal::Starting);
@@ -228,18 +227,63 @@ async fn discover<R: Runtime, N: Network>(
                 accept_handshake(&link, acceptor, own, &screen, &log_limiter, runtime.monotonic());
             let peer = runtime.limited(HANDSHAKE_TIMEOUT, handshake).await.flatten();
             if let Some(ConnectingBroker { cluster: Some(cluster), target_node: Some(_), node, .. }) = peer {
-                tracing::warn!(
-                    broker = node.0,
-                    "the data directory is empty, but a running cluster expects this broker; rejoining it"
-                );
-                return cluster;
+                log_rejoin(node);
+                return Some(cluster);
             }
         }
     };
-    if peers.other_bootstrap_servers().next().is_none() {
-        return incoming.await;
+    let outgoing = async {
+        join(ask_bootstrap_servers(runtime, network, &myself, peers), runtime.sleep(DISCOVERY_WINDOW)).await.0
+    };
+    select(pin!(incoming), pin!(outgoing)).await.factor_first().0
+}
+
+fn log_rejoin(member: NodeId) {
+    tracing::warn!(
+        broker = member.0,
+        "the data directory is empty, but a running cluster expects this broker; rejoining it"
+    );
+}
+
+/// Asks the bootstrap servers that are not initial voters for their cluster id. Returns `None` only once each has
+/// responded that it has no cluster.
+async fn ask_bootstrap_servers<R: Runtime, N: Network>(
+    runtime: &R,
+    network: &N,
+    myself: &LocalBroker,
+    peers: &PeerSetup,
+) -> Option<Uuid> {
+    let ask = |address| async move {
+        loop {
+            match probe_once(runtime, network, myself, peers, (None, address)).await {
+                Ok(remote) => return remote.cluster,
+                // The second refusal comes from this node itself, listed under another name.
+                Err(PeerConnectError::Handshake(HandshakeError::Refused(
+                    HandshakeRefusal::Starting | HandshakeRefusal::SameNodeId(_),
+                ))) => {
+                    peers.status.clear_peer_error(address);
+                    return None;
+                }
+                Err(_) => runtime.sleep(RECONNECT_BACKOFF).await,
+            }
+        }
+    };
+    let voters = other_initial_voters(peers);
+    let servers =
+        peers.other_bootstrap_servers().filter(|server| voters.iter().all(|(_, voter)| voter != server));
+    let mut pending: Vec<_> = servers.map(|server| Box::pin(ask(server))).collect();
+    while !pending.is_empty() {
+        peers.status.set(
+            "the data directory is empty; waiting for every node in controller.quorum.bootstrap.servers to report whether a \
+             cluster exists (start those nodes, or remove them from the setting)",
+        );
+        let (cluster, _, rest) = select_all(pending).await;
+        if cluster.is_some() {
+            return cluster;
+        }
+        pending = rest;
     }
-    select(pin!(incoming), pin!(find_existing_cluster(runtime, network, setup, peers))).await.factor_first().0
+    None
 }
 
 /// Exchanges directory ids with the other initial voters. Returns the cluster id and the voter set, which is empty if
@@ -254,6 +298,9 @@ async fn bootstrap_cluster<R: Runtime, N: Network>(
     let myself = handshake_identity(setup, peers);
     let may_be_voter = Cell::new(is_offered(disk).await?);
     let probes = async {
+        if !setup.settings.roles.is_broker() {
+            runtime.sleep(DISCOVERY_WINDOW).await;
+        }
         let all = other_initial_voters(peers).into_iter();
         let mut pending: Vec<_> =
             all.map(|target| Box::pin(probe_broker(runtime, network, &myself, peers, target))).collect();
@@ -265,7 +312,11 @@ async fn bootstrap_cluster<R: Runtime, N: Network>(
             remotes.push(remote);
             pending = rest;
         }
-        remotes
+        let mut clusters: Vec<Uuid> = remotes.iter().filter_map(|remote| remote.cluster).collect();
+        if clusters.is_empty() {
+            clusters.extend(ask_bootstrap_servers(runtime, network, &myself, peers).await);
+        }
+        (remotes, clusters)
     };
     let log_limiter = LogRateLimiter::default();
     // A peer without a cluster may make this directory a voter, so persist that fact before revealing the id.
@@ -287,12 +338,18 @@ async fn bootstrap_cluster<R: Runtime, N: Network>(
             let own = (&myself, &peers.secret);
             let handshake =
                 accept_handshake(&link, acceptor, own, &screen, &log_limiter, runtime.monotonic());
-            runtime.limited(HANDSHAKE_TIMEOUT, handshake).await;
+            let peer = runtime.limited(HANDSHAKE_TIMEOUT, handshake).await.flatten();
+            // This directory has never registered, so that cluster knows this node with another one.
+            if let Some(ConnectingBroker { cluster: Some(cluster), target_is_member: true, node, .. }) = peer
+            {
+                log_rejoin(node);
+                return cluster;
+            }
         }
     };
-    let remotes = match select(pin!(probes), pin!(accept_loop)).await {
-        Either::Left((remotes, _)) => remotes,
-        Either::Right((never, _)) => never,
+    let (remotes, clusters) = match select(pin!(probes), pin!(accept_loop)).await {
+        Either::Left((responses, _)) => responses,
+        Either::Right((existing, _)) => return Ok((existing, Vec::new())),
     };
     let others = remotes.iter().map(|remote| ReplicaKey { node: remote.node, directory: remote.directory });
     let mut voters: Vec<ReplicaKey> = others.chain([own_replica_key(setup)]).collect();
@@ -300,10 +357,10 @@ async fn bootstrap_cluster<R: Runtime, N: Network>(
     // Bootstrap servers may name one broker twice.
     voters.dedup();
     let cluster = cluster_of(&voters);
-    match remotes.iter().find_map(|remote| remote.cluster.filter(|other| *other != cluster)) {
+    match clusters.into_iter().find(|other| *other != cluster) {
         Some(existing) => {
             tracing::warn!(
-                "the other initial voters already formed a cluster in which this broker had a different data \
+                "other nodes already formed a cluster in which this broker had a different data \
                  directory; joining as an observer"
             );
             Ok((existing, Vec::new()))
@@ -360,26 +417,39 @@ async fn probe_broker<R: Runtime, N: Network>(
     network: &N,
     myself: &LocalBroker,
     peers: &PeerSetup,
-    (node, address): (Option<NodeId>, &Address),
+    target: (Option<NodeId>, &Address),
 ) -> AcceptingBroker {
     loop {
-        // Connection number 0 marks a probe. Regular connections are numbered from 1.
-        let (connection, nonce) = (0, runtime.random_id());
-        let target = DialTarget { node, core: CoreId(0) };
-        let initiator =
-            OutboundHandshake::new(myself, peers.secret.clone(), CoreId(0), connection, target, nonce);
-        let handshake = initiate_handshake(network, address, initiator);
-        match runtime.limited(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or(Err(PeerConnectError::TimedOut)) {
-            Ok((_, remote)) => {
-                peers.status.clear_peer_error(address);
-                return remote;
-            }
-            Err(error) if peers.status.set_peer_error(address, &error) => {
-                let broker = node.map(|node| node.0);
-                tracing::info!(broker, %address, "waiting for another broker: {error}");
-            }
-            Err(_) => {}
+        if let Ok(remote) = probe_once(runtime, network, myself, peers, target).await {
+            return remote;
         }
         runtime.sleep(RECONNECT_BACKOFF).await;
     }
+}
+
+/// Attempts one handshake, and records the outcome in the startup status.
+async fn probe_once<R: Runtime, N: Network>(
+    runtime: &R,
+    network: &N,
+    myself: &LocalBroker,
+    peers: &PeerSetup,
+    (node, address): (Option<NodeId>, &Address),
+) -> Result<AcceptingBroker, PeerConnectError> {
+    // Connection number 0 marks a probe. Regular connections are numbered from 1.
+    let (connection, nonce) = (0, runtime.random_id());
+    let target = DialTarget { node, core: CoreId(0) };
+    let initiator =
+        OutboundHandshake::new(myself, peers.secret.clone(), CoreId(0), connection, target, nonce);
+    let handshake = initiate_handshake(network, address, initiator);
+    let result =
+        runtime.limited(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or(Err(PeerConnectError::TimedOut));
+    match &result {
+        Ok(_) => peers.status.clear_peer_error(address),
+        Err(error) if peers.status.set_peer_error(address, error) => {
+            let broker = node.map(|node| node.0);
+            tracing::info!(broker, %address, "waiting for another broker: {error}");
+        }
+        Err(_) => {}
+    }
+    result.map(|(_, remote)| remote)
 }

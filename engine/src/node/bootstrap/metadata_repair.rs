@@ -56,7 +56,7 @@ pub(super) async fn repair_metadata<R: Runtime, N: Network>(
     let configured = peers.brokers.iter().map(|(_, address)| address).chain(peers.other_bootstrap_servers());
     let sources = RefCell::new(configured.cloned().collect());
     let repair = Repair { runtime, network, setup, peers, myself, sources };
-    match select(pin!(repair.run(disk)), pin!(repair.discover_sources())).await {
+    match select(pin!(repair.run(disk)), pin!(repair.discover_sources(disk))).await {
         Either::Left((repaired, _)) => repaired,
         Either::Right((never, _)) => match never {},
     }
@@ -76,7 +76,7 @@ async fn verify<D: Disk>(disk: &D, setup: &Setup, peers: &PeerSetup) -> Result<(
         None if last.index == 0 || (newest.cluster().is_some() && newest.sessions().len() == 0) => Ok(()),
         None => {
             let is_sole_founder = peers.brokers.is_empty()
-                && peers.other_bootstrap_servers().next().is_none()
+                && (peers.is_listed_voter || peers.other_bootstrap_servers().next().is_none())
                 && newest.cluster() == Some(setup.cluster);
             let is_sole_voter = newest.voters().map_or(is_sole_founder, |set| set.all() == [own]);
             if is_sole_voter { Ok(bind(disk, &[own]).await?) } else { no_ballot }
@@ -168,18 +168,20 @@ impl<R: Runtime, N: Network> Repair<'_, R, N> {
     }
 
     /// Collects the addresses of brokers that dial this one: the first broker of a cluster has none in its settings.
-    async fn discover_sources(&self) -> std::convert::Infallible {
+    async fn discover_sources(&self, disk: &R::Disk) -> std::convert::Infallible {
         let log_limiter = LogRateLimiter::default();
+        let cluster = StartHistory::read(disk).await.map(|history| history.cluster);
+        let myself = LocalBroker { cluster, ..self.myself };
         loop {
             let link = self.network.accept().await;
             let announced = async {
-                // A broker without a cluster would take this directory for an empty one, and found a new cluster with
-                // it.
+                // Unless it receives a cluster id, a new broker would take this directory for an empty one, and found a
+                // cluster with it.
                 let screen = async |peer: &ConnectingBroker| {
-                    peer.cluster.is_none().then_some(HandshakeRefusal::Starting)
+                    peer.cluster.or(cluster).is_none().then_some(HandshakeRefusal::Starting)
                 };
                 let (acceptor, own) =
-                    (InboundHandshake::new(self.runtime.random_id()), (&self.myself, &self.peers.secret));
+                    (InboundHandshake::new(self.runtime.random_id()), (&myself, &self.peers.secret));
                 accept_handshake(&link, acceptor, own, screen, &log_limiter, self.runtime.monotonic())
                     .await?;
                 loop {

@@ -40,11 +40,12 @@ pub(super) fn screen(
 }
 
 /// A broker that lost its disk while the rest of its cluster was down has created a cluster of its own. Clients of the
-/// original cluster still use its address, so it must stop accepting their records. Its data is kept.
+/// original cluster still use its address, so it must stop accepting their records. Its data is kept. The same
+/// applies to dedicated controllers that no broker has joined.
 fn go_offline_if_split(peer: &ConnectingBroker, node: &Node, image: &Image) {
     let is_claimed = peer.target_is_member && peer.target_node == Some(node.id);
     if !is_claimed
-        || image.brokers().any(|(other, _)| other != node.id)
+        || image.brokers().any(|(other, broker)| other != node.id && !broker.is_dedicated_controller())
         || node.directory_status.lost_reason().is_some()
     {
         return;
