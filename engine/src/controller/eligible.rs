@@ -11,11 +11,16 @@ use super::version::has_elr;
 use crate::base::{NodeId, TopicId};
 use crate::metadata::{Image, MetadataRecord, PartitionState};
 
-/// Finalizes the ELR and last known ELR of each changed partition. Call it on all records before proposing them.
+/// Finalizes the ELR, last known ELR and absent replicas of each changed partition.
+/// Call it on all records before proposing them.
 pub fn prune_elr(image: &Image, records: &mut [MetadataRecord], min_isr: impl Fn(TopicId) -> usize) {
     let is_enabled = has_elr(image);
     for record in records {
         let MetadataRecord::PartitionChanged { key, state } = record else { continue };
+        // A leader may commit records that the absent replicas lack.
+        state
+            .absent
+            .retain(|replica| state.leader.is_none() && state.replicas.contains(&replica.last_run.node));
         let min_isr = min_isr(key.topic).min(state.replication_factor());
         let can_commit = state.leader.is_some() && state.isr.len() >= min_isr;
         for list in [&mut state.elr, &mut state.last_known_elr] {

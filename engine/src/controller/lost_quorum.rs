@@ -138,13 +138,16 @@ fn recover_partition(
         nodes.iter().copied().filter(|node| !lost.contains(node)).collect()
     };
     let (replicas, in_sync) = (surviving(&state.replicas), surviving(&Vec::from_iter(state.eligible())));
-    if replicas.is_empty() {
+    // An empty directory is no survivor while the disk that it stands in for may return.
+    let is_awaited = state.absent.iter().any(|replica| replicas.contains(&replica.last_run.node));
+    if replicas.is_empty() || in_sync.is_empty() && is_awaited {
         return Ok(Surviving::NoReplica);
     }
     if replicas != state.replicas {
         // The ISR may have shrunk after the survivor's last entry, so the next election counts as unclean.
         state.unclean_epoch = Some(LeaderEpoch(next_epoch));
     }
+    state.absent.retain(|replica| !lost.contains(&replica.last_run.node));
     let (candidates, best) =
         if in_sync.is_empty() { (replicas, Surviving::OutOfSync) } else { (in_sync, Surviving::InSync) };
     state.last_known_elr.retain(|node| !lost.contains(node) && !candidates.contains(node));

@@ -4,8 +4,7 @@
 //!   broker stays in the ISR, because it has every acknowledged record, and the partitions it led become leaderless.
 //! - When a broker restarts, it leaves the ISR if another member is available. Otherwise it stays, and the partition
 //!   becomes leaderless. If it may have lost records, it also moves from the ISR or ELR to the last known ELR.
-//! - When a broker returns with a new data directory, it leaves every ISR and ELR. A partition for which it had the
-//!   only complete log needs an unclean election. A partition with no other replica restarts empty.
+//! - When a broker returns with another data directory, `absent` withdraws its replicas before it registers.
 //! - When a broker registers, it leads the partitions of which it is the only replica.
 //! - When a broker's disk is slow or it is in maintenance mode, leadership moves to a healthy ISR member, if there is one.
 //! - When a preferred leader is back in the ISR and has been stable for a while, it regains leadership gradually.
@@ -18,7 +17,7 @@
 
 use uuid::Uuid;
 
-use super::eligible::{demote, exclude};
+use super::eligible::demote;
 use super::has_replicas;
 use super::maintenance::is_in_maintenance;
 use super::successors::Successors;
@@ -65,19 +64,9 @@ pub fn register_records(
         Some(current) if current == session && is_known => return Vec::new(),
         _ if broker.is_dedicated_controller() && has_replicas(image, *node) => return Vec::new(),
         Some(before) if before.incarnation != session.incarnation => {
-            let is_disk_replaced = before.directory != session.directory && !planted(Bug::IgnoreReplacedDisk);
-            let ended = fence_previous_incarnation(
-                image,
-                *node,
-                before,
-                |key| is_disk_replaced || may_lack(key),
-                is_reachable,
-            );
+            let ended = fence_previous_incarnation(image, *node, before, may_lack, is_reachable);
             if !ended.is_empty() {
                 return ended;
-            }
-            if is_disk_replaced {
-                return replaced_disk_records(image, *node, session);
             }
         }
         _ => {}
@@ -101,9 +90,12 @@ pub fn register_records(
     };
     let led = partitions(image).filter(|(_, old)| waits(old)).take(PARTITIONS_AT_ONCE);
     records.extend(led.map(|(key, old)| change_record(key, old, old.isr.clone(), Some(*node))));
-    if records.len() < PARTITIONS_AT_ONCE {
-        records.push(MetadataRecord::BrokerSession { node: *node, session: *session });
-    }
+    // Every batch names the new incarnation. Otherwise the next one would take these leaderships for the previous one's.
+    let is_fenced = session.is_fenced || records.len() >= PARTITIONS_AT_ONCE;
+    records.push(MetadataRecord::BrokerSession {
+        node: *node,
+        session: BrokerSession { is_fenced, ..*session },
+    });
     records
 }
 
@@ -134,7 +126,7 @@ fn fence_previous_incarnation(
 
 /// The partition's leader and ISR after `node` has restarted. That broker cannot become the leader until its log has
 /// been checked.
-fn state_after_restart(
+pub(super) fn state_after_restart(
     image: &Image,
     (topic, old): (TopicId, &PartitionState),
     node: NodeId,
@@ -175,18 +167,6 @@ fn if_changed(key: PartitionKey, old: &PartitionState, state: PartitionState) ->
     let is_same = (state.leader, &state.isr, &state.elr, &state.last_known_elr)
         == (old.leader, &old.isr, &old.elr, &old.last_known_elr);
     (!is_same).then_some(MetadataRecord::PartitionChanged { key, state })
-}
-
-/// The next batch of records that remove a broker with a new data directory from every ISR and ELR. Partitions with no
-/// other replica are skipped, and restart empty on that broker.
-fn replaced_disk_records(image: &Image, node: NodeId, session: &BrokerSession) -> Vec<MetadataRecord> {
-    let shared = partitions(image).filter(|(_, old)| old.replicas.len() > 1 && old.replicas.contains(&node));
-    let moved = shared.filter_map(|(key, old)| {
-        let mut state = next_state(old, old.isr.clone(), old.leader.filter(|&leader| leader != node));
-        exclude(&mut state, node);
-        if_changed(key, old, state)
-    });
-    fencing_batch(moved, node, session)
 }
 
 /// The next batch of records needed to fence a broker incarnation. Returns none if it is already fenced or a different

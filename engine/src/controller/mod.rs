@@ -11,6 +11,7 @@
 //! | `directory_placer`, `directories` | assignment of replicas to log directories, and directory failures |
 //! | `reassign`, `balance` | partition reassignments and rebalance plans |
 //! | `start`, `membership`, `unregister` | broker registration, fencing and removal |
+//! | `absent` | replicas whose directory was replaced or rolled back, and their return |
 //! | `isr`, `eligible` | the ISR and the eligible leader replicas (ELR) |
 //! | `elect`, `successors`, `longest_log`, `unclean` | partition leader elections |
 //! | `maintenance` | brokers that avoid leadership |
@@ -22,6 +23,7 @@
 //! - A rejected item produces no records.
 //! - Names and settings in records are validated and limited in length.
 
+mod absent;
 pub mod balance;
 mod configs;
 mod create;
@@ -53,6 +55,7 @@ mod unregister;
 mod version;
 mod voters;
 
+pub use absent::{StartingDirectory, absent_replica_records, returned_replica_records};
 pub use configs::{AlterConfigs, AlterTarget, Alteration, alter_configs};
 pub use create::{CreateTopic, CreatedTopic, create_topics};
 pub use create_partitions::{NewPartitions, add_partitions};

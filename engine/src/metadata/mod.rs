@@ -7,6 +7,7 @@
 //! | `broker` | broker registrations |
 //! | `partition_state` | a partition's replicas, leader and epochs |
 //! | `directories`, `replica_location` | the log directories of brokers and replicas |
+//! | `absent_replica` | a replica whose broker has started without its directory |
 //! | `move_intent` | the local commit point of a move between log directories |
 //! | `cluster_name` | the cluster ID that clients see |
 //! | `access` | ACLs, SCRAM credentials and quotas |
@@ -31,6 +32,7 @@
 //! - The [quorum](crate::quorum) replicates and commits whole entries, identified by term and index. A standalone
 //!   broker is a quorum of one.
 
+mod absent_replica;
 mod access;
 mod ballot;
 mod bootstrap;
@@ -56,6 +58,7 @@ mod topics;
 mod unflushed;
 mod voters;
 
+pub use absent_replica::AbsentReplica;
 pub use access::{
     Acl, CLUSTER_NAME, CredentialKey, Credentials, Operation, PatternType, QuotaEntity, QuotaEntityName,
     QuotaValue, Quotas, ResourceType, WILDCARD,

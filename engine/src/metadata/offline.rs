@@ -41,6 +41,13 @@ impl<D: Disk> StoredMetadata<D> {
         }
     }
 
+    /// Raises the stored Raft term by `count`.
+    pub(crate) async fn skip_terms(&mut self, count: u64) -> Result<(), DiskError> {
+        let Some((ballot, voters)) = &mut self.ballot else { return Ok(()) };
+        *ballot = ballot.in_term(ballot.term.max(self.newest.position().term) + count);
+        self.log.write_ballot(ballot, voters).await
+    }
+
     /// Replaces the log by a later image. A crash leaves either the old metadata or the new.
     ///
     /// # Errors

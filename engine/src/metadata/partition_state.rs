@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 
+use super::absent_replica::AbsentReplica;
 use super::directories::{METADATA_DIRECTORY, ReplicaDirectory, UNCOMMITTED_DIRECTORY};
 use super::move_intent::MoveIntent;
 use crate::base::{CoreId, LeaderEpoch, NodeId};
@@ -18,6 +19,8 @@ pub struct PartitionState {
     pub elr: Vec<NodeId>,
     /// Replicas that would be in the ISR or ELR, but may have lost records.
     pub last_known_elr: Vec<NodeId>,
+    /// Former members of these three sets whose directory is missing. Empty while the partition has a leader.
+    pub absent: Vec<AbsentReplica>,
     /// The node that takes writes.
     pub leader: Option<NodeId>,
     /// Rises with every change of the leader, and whenever a replica is added.
@@ -52,6 +55,7 @@ impl PartitionState {
             isr: replicas.clone(),
             elr: Vec::new(),
             last_known_elr: Vec::new(),
+            absent: Vec::new(),
             leader: replicas.first().copied(),
             replicas,
             leader_epoch: LeaderEpoch(0),
@@ -89,6 +93,12 @@ impl PartitionState {
     pub fn set_directory(&mut self, node: NodeId, directory: Uuid, move_id: u64) {
         self.directories.retain(|replica| replica.node != node);
         self.directories.push(ReplicaDirectory { node, directory, move_id });
+        self.forget_absent(node);
+    }
+
+    /// Stops waiting for the directory of the replica on `node`.
+    pub fn forget_absent(&mut self, node: NodeId) {
+        self.absent.retain(|replica| replica.last_run.node != node);
     }
 
     /// The replicas that should have every committed record: the ISR and the ELR.

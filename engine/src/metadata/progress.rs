@@ -47,7 +47,7 @@ impl MetadataProgress {
 /// The contents of the file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ProgressFile {
-    /// The latest report of each other broker.
+    /// The latest report of each other broker. A sole voter also lists itself, once it has found its directory rolled back.
     pub brokers: BTreeMap<NodeId, MetadataProgress>,
     /// The local commit index when the active controller contradicted it. It is obsolete once that index advances.
     pub diverged_at: Option<u64>,

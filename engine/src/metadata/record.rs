@@ -42,13 +42,15 @@
 //! where nothing is under way, and then {i32 leader epoch}. Version 4 is for a partition with eligible leader replicas: as version 3,
 //! with −1 for no unclean election, and then {list of i32 ELR, list of i32 last known ELR}.
 //! Version 5 is for a partition with recorded log directories: as version 4, and then a list of {i32 node, uuid directory,
-//! u64 move ID}. All others are written as version 1.
+//! u64 move ID}. Version 6 is for a partition with absent replicas: as version 5, and then a list of {uuid directory, i32 node,
+//! uuid incarnation, u64 metadata index, u8 was eligible}. All others are written as version 1.
 
 use std::sync::Arc;
 
 use auth::scram::Credential;
 use uuid::Uuid;
 
+use super::absent_replica::{put_absent_replicas, take_absent_replicas};
 use super::access::{
     Acl, CredentialKey, QuotaEntity, QuotaValue, put_acl, put_amount, put_credential, put_credential_key,
     put_entity, take_acl, take_amount, take_credential, take_credential_key, take_entity,
@@ -82,6 +84,9 @@ const VERSION_OF_ELR: u8 = 4;
 
 /// The version of a partition with recorded log directories.
 const VERSION_OF_DIRECTORIES: u8 = 5;
+
+/// The version of a partition with absent replicas.
+const VERSION_OF_ABSENT: u8 = 6;
 
 /// The metadata version that introduces eligible leader replicas.
 pub const ELR_LEVEL: u8 = 4;
@@ -157,6 +162,7 @@ impl MetadataRecord {
             MetadataRecord::ClientMetricsSet { .. } | MetadataRecord::ClientMetricsRemoved { .. } => {
                 SHARE_GROUPS_LEVEL
             }
+            _ if self.version() == VERSION_OF_ABSENT => RECOVERY_LEVEL,
             _ if self.version() == VERSION_OF_DIRECTORIES => DIRECTORIES_LEVEL,
             _ if self.version() == VERSION_OF_ELR => ELR_LEVEL,
             // Older brokers can read this record, but would place replicas on the controller.
@@ -274,7 +280,7 @@ impl MetadataRecord {
         let mut r = Reader(bytes);
         let (kind, version) = (r.u8()?, r.u8()?);
         let is_of_partition =
-            matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_DIRECTORIES);
+            matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_ABSENT);
         if version != VERSION && !is_of_partition {
             return Err(Malformed::UnknownRecord { kind, version });
         }
@@ -351,6 +357,7 @@ impl MetadataRecord {
         match self {
             MetadataRecord::PartitionCreated { state, .. }
             | MetadataRecord::PartitionChanged { state, .. } => match state {
+                _ if !state.absent.is_empty() => VERSION_OF_ABSENT,
                 _ if !state.directories.is_empty() => VERSION_OF_DIRECTORIES,
                 _ if state.holds_high_watermark() => VERSION_OF_ELR,
                 PartitionState { unclean_epoch: Some(_), .. } => VERSION_OF_LOSSES,
@@ -420,6 +427,9 @@ fn put_state(out: &mut Vec<u8>, state: &PartitionState, version: u8) {
     if version >= VERSION_OF_DIRECTORIES {
         put_replica_directories(out, &state.directories);
     }
+    if version >= VERSION_OF_ABSENT {
+        put_absent_replicas(out, &state.absent);
+    }
 }
 
 fn take_nodes(r: &mut Reader<'_>) -> Result<Vec<NodeId>, Malformed> {
@@ -452,6 +462,7 @@ fn take_state(r: &mut Reader<'_>, version: u8) -> Result<PartitionState, Malform
         } else {
             Vec::new()
         },
+        absent: if version >= VERSION_OF_ABSENT { take_absent_replicas(r)? } else { Vec::new() },
     })
 }
 

@@ -40,12 +40,6 @@ impl StartHistory {
         StartHistory { cluster, incarnations: registered.map(|id| (id, OPEN_END)).into_iter().collect() }
     }
 
-    /// The history of a directory that is known to be rolled back: it has been used, but matches no registration.
-    #[must_use]
-    pub fn rolled_back(cluster: Uuid) -> StartHistory {
-        StartHistory::assumed(cluster, Some(Uuid::nil()))
-    }
-
     /// The last metadata index that an incarnation left here; `None` if it did not run on this directory.
     #[must_use]
     pub fn log_end(&self, incarnation: Uuid) -> Option<u64> {
@@ -81,6 +75,12 @@ impl StartHistory {
         if self.incarnations.len() > INCARNATIONS_MAX {
             self.incarnations.remove(usize::from(Some(self.incarnations[0].0) == registered));
         }
+    }
+
+    /// Removes the file durably, which works on a full disk.
+    pub(crate) async fn remove<D: Disk>(disk: &D) -> Result<(), DiskError> {
+        disk.remove(&file_name()).await?;
+        disk.sync_dir(&dir()).await
     }
 
     /// Replaces the file durably.

@@ -223,6 +223,7 @@ mod tests {
             unclean_epoch: None,
             elr: Vec::new(),
             last_known_elr: Vec::new(),
+            absent: Vec::new(),
             directories: Vec::new(),
         }
     }

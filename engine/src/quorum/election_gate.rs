@@ -32,6 +32,8 @@ pub struct RestartedVoter {
     pub voters: VoterSet,
     /// Whether its directory is known to be an older copy.
     pub is_rolled_back: bool,
+    /// Whether the cluster has nodes without a vote, which keep their metadata when all voters are restored.
+    pub has_observers: bool,
 }
 
 /// Filters election messages from a restart until the broker has registered again.
@@ -51,16 +53,19 @@ impl ElectionGate {
     }
 
     /// How many terms a leaderless voter must skip now. This happens once, while it waits for voters that have not
-    /// reported their log ends.
+    /// reported their log ends. With observers, it also happens when all voters are without a leader.
     ///
-    /// After an undetected rollback, those voters may hold entries of terms that this voter forgot. Reusing such a term
+    /// After an undetected rollback, those nodes may hold entries of terms that this voter forgot. Reusing such a term
     /// would give different entries the same position, and hide the divergence. The count is random because the
     /// forgotten history may have skipped too.
     pub fn terms_to_skip(&mut self, own: &RestartedVoter, now: Instant, random: u8) -> Option<u64> {
         let is_due = !self.has_skipped_terms
-            && !own.is_rolled_back
-            && self.log_ends.len() + 1 < own.voters.all().len()
-            && self.waiting_since.is_some_and(|since| now.since(since) >= ELECTION_TIMEOUT_MAX);
+            && if self.log_ends.len() + 1 < own.voters.all().len() {
+                !own.is_rolled_back
+                    && self.waiting_since.is_some_and(|since| now.since(since) >= ELECTION_TIMEOUT_MAX)
+            } else {
+                own.has_observers
+            };
         self.has_skipped_terms |= is_due;
         is_due.then_some(SKIPPED_TERMS_MIN + u64::from(random))
     }
@@ -112,7 +117,12 @@ mod tests {
     fn admitted(count: i32, is_rolled_back: bool, requests: &[(i32, u64, u64)]) -> Vec<bool> {
         let key = |node: i32| ReplicaKey { node: NodeId(node), directory: Uuid::from_u128(node as u128) };
         let voters = VoterSet { voters: (1..=count).map(key).collect(), outgoing: Vec::new() };
-        let own = RestartedVoter { last: Position { index: 1, term: 1 }, voters, is_rolled_back };
+        let own = RestartedVoter {
+            last: Position { index: 1, term: 1 },
+            voters,
+            is_rolled_back,
+            has_observers: false,
+        };
         let mut gate = ElectionGate::default();
         let admit = |&(from, index, seconds): &(i32, u64, u64)| {
             let body = RaftMessageBody::VoteRequest {

@@ -79,7 +79,7 @@ fn describe(plan: &QuorumRecovery) -> String {
          since then are deleted, and users, ACLs and settings revert.\n\
          Partitions with a survivor that was in sync at that point: {}\n\
          Partitions that may lose acknowledged records (no survivor in sync): {}\n\
-         Partitions without a surviving replica: {}",
+         Partitions without a surviving replica (offline until an unclean election): {}",
         plan.survivor.0,
         lost.join(", "),
         plan.last.term,

@@ -20,6 +20,8 @@ mod monitoring;
 mod planted_bugs;
 mod reassign;
 mod replication;
+mod restored_controllers;
+mod returning_disks;
 mod roles;
 mod shard_costs;
 mod shard_requests;

@@ -16,7 +16,7 @@ use crate::cluster::{Cluster, SETTLED, WHOLE, id};
 
 type Starting = TaskHandle<Result<SimNode, String>>;
 
-fn image(cluster: &Cluster, machine: usize) -> Image {
+pub(crate) fn image(cluster: &Cluster, machine: usize) -> Image {
     cluster.nodes[machine].as_ref().expect("it runs").cores[0].catalog().image().clone()
 }
 
@@ -39,7 +39,7 @@ fn finish_start(cluster: &mut Cluster, starting: Vec<(usize, Starting)>) {
     }
 }
 
-fn start(cluster: &mut Cluster, machines: &[usize]) {
+pub(crate) fn start(cluster: &mut Cluster, machines: &[usize]) {
     let starting = begin_start(cluster, machines);
     finish_start(cluster, starting);
 }
@@ -53,7 +53,7 @@ fn start_standalone(cluster: &mut Cluster, read_only: bool) -> Result<(), String
 }
 
 /// Creates a topic on these brokers, with the one record "first".
-fn create_on(cluster: &Cluster, name: &'static str, machines: &[usize]) {
+pub(crate) fn create_on(cluster: &Cluster, name: &'static str, machines: &[usize]) {
     let broker_ids = machines.iter().copied().map(id).collect();
     let assignments = vec![ReplicaAssignment { partition_index: 0, broker_ids }];
     let topic = Topic { name, num_partitions: -1, replication_factor: -1, assignments, ..Default::default() };
@@ -62,7 +62,7 @@ fn create_on(cluster: &Cluster, name: &'static str, machines: &[usize]) {
     assert_eq!(cluster.produce(name, "first"), Some(0));
 }
 
-fn values(cluster: &Cluster, name: &'static str) -> Vec<String> {
+pub(crate) fn values(cluster: &Cluster, name: &'static str) -> Vec<String> {
     cluster.consume(name).into_iter().map(|(_, value)| value).collect()
 }
 
@@ -243,11 +243,12 @@ fn a_rolled_back_sole_voter_adopts_the_metadata_of_its_observer() {
         let backup = cluster.universe.machine(0).snapshot_disk();
         create_on(&cluster, "late", &[0, 1]);
         let incarnation = image(&cluster, 0).incarnation(NodeId(id(0))).expect("it is registered");
+        let reached = image(&cluster, 1).position().index;
         stopped.iter().for_each(|&machine| cluster.kill(machine));
         cluster.universe.machine(0).restore_disk(&backup);
         start(&mut cluster, stopped);
         let starts = &cluster.nodes[0].as_ref().expect("it runs").cores[0].node.starts;
-        assert_eq!(starts.log_end(incarnation), None, "its replicas are still trusted");
+        assert!(starts.log_end(incarnation) < Some(reached), "its replicas are still trusted");
         assert_same_metadata(&cluster);
         assert_eq!(values(&cluster, "late"), ["first"]);
     }
@@ -382,7 +383,7 @@ fn a_standalone_broker_without_its_metadata_log_refuses_to_start_and_names_the_r
 }
 
 /// Does what `ringlog cluster recover --yes` does.
-fn recover(cluster: &Cluster, machine: usize, lost: &'static [NodeId]) -> QuorumRecovery {
+pub(crate) fn recover(cluster: &Cluster, machine: usize, lost: &'static [NodeId]) -> QuorumRecovery {
     let own = ReplicaKey {
         node: NodeId(id(machine)),
         directory: cluster.directories[machine].expect("it has one"),

@@ -18,7 +18,12 @@ use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 type Starting = TaskHandle<Result<SimNode, String>>;
 
 /// Starts a node whose `controller.quorum.voters` lists the machines in `voters`.
-fn start(cluster: &mut Cluster, machine: usize, roles: &str, voters: &[usize]) -> (Starting, StartupStatus) {
+pub(crate) fn start(
+    cluster: &mut Cluster,
+    machine: usize,
+    roles: &str,
+    voters: &[usize],
+) -> (Starting, StartupStatus) {
     if cluster.directories[machine].is_none() {
         cluster.give_directory(machine);
     }

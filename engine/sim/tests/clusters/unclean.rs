@@ -55,7 +55,7 @@ impl Cluster {
         node.cores[0].catalog().image().topic("orders").expect("it was created").partitions[0].clone()
     }
 
-    fn elect(&self, machine: usize) -> ErrorCode {
+    pub(crate) fn elect(&self, machine: usize) -> ErrorCode {
         self.elect_within(machine, 60_000)
     }
 

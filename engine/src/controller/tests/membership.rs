@@ -3,7 +3,7 @@
 use super::*;
 use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use crate::io::Address;
-use crate::metadata::{Broker, BrokerSession, Endpoint, PartitionState};
+use crate::metadata::{Broker, BrokerSession, Endpoint, PartitionState, ReplicaKey};
 
 pub(super) fn registration(node: i32, number: u128) -> BrokerRegistration {
     let (directory, incarnation) = (Uuid::from_u128(node as u128), Uuid::from_u128(number));
@@ -22,6 +22,9 @@ pub(super) fn registration(node: i32, number: u128) -> BrokerRegistration {
 
 impl Cluster {
     pub(super) fn register(&mut self, registration: &BrokerRegistration, is_relaxed: bool) {
+        let own = ReplicaKey { node: registration.node, directory: registration.session.directory };
+        let start = StartingDirectory { own, is_rolled_back: false, reported_index: 0 };
+        self.apply(&absent_replica_records(&self.image, start, |_| false));
         loop {
             let records = register_records(&self.image, registration, |_| is_relaxed, |_| false);
             if records.is_empty() {
@@ -294,7 +297,7 @@ fn manual_assignments_must_have_equal_replica_counts() {
 }
 
 #[test]
-fn a_broker_with_a_new_directory_leaves_the_isr_of_replicated_partitions() {
+fn a_broker_with_a_new_directory_leaves_every_isr() {
     let (mut cluster, key) = Cluster::with_three_brokers();
     let alone = PartitionKey { topic: cluster.create_named("alone", 1), index: 0 };
     let manual = MetadataRecord::PartitionChanged {
@@ -315,7 +318,7 @@ fn a_broker_with_a_new_directory_leaves_the_isr_of_replicated_partitions() {
     replaced.session.directory = Uuid::from_u128(33);
     cluster.register(&replaced, false);
     assert_eq!(cluster.leader_and_isr(key), (None, vec![1, 2]), "the new directory has no records");
-    assert_eq!(cluster.leader_and_isr(alone), (Some(3), vec![3]), "the only replica restarts empty");
+    assert_eq!(cluster.leader_and_isr(alone), (None, vec![]), "the only replica needs an unclean election");
     cluster.register(&registration(2, 2), false);
     cluster.elect(&[1, 2, 3]);
     assert_eq!(cluster.leader_and_isr(key), (Some(2), vec![2]));

@@ -31,6 +31,7 @@ fn state(partition_epoch: i32) -> PartitionState {
         unclean_epoch: None,
         elr: Vec::new(),
         last_known_elr: Vec::new(),
+        absent: Vec::new(),
         directories: Vec::new(),
     }
 }

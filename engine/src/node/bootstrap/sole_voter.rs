@@ -3,21 +3,22 @@
 //! That voter wrote every committed entry, so a broker with a later entry proves that the voter's directory is out of
 //! date.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
+use uuid::Uuid;
 
 use crate::base::{CoreId, NodeId};
-use crate::io::{Network, Runtime};
-use crate::metadata::{OpenError, QuorumMembership, ReplicaKey, StartHistory, StoredMetadata, belongs};
+use crate::controller::is_quorum_recovery;
+use crate::io::{Disk, DiskError, Network, Runtime};
+use crate::metadata::{
+    Image, MetadataProgress, OpenError, ProgressFile, QuorumMembership, ReplicaKey, StartHistory,
+    StoredMetadata, belongs,
+};
 use crate::node::peers::dial::RECONNECT_BACKOFF;
 use crate::node::peers::handshake::initiate_handshake;
 use crate::node::peers::queues::PeerSetup;
 use crate::node::quorum::metadata_copy::request_newer;
+use crate::node::quorum::restored_controller::PEER_WAIT;
 use crate::peer::{DialTarget, LocalBroker, OutboundHandshake, ProtocolVersions};
-
-/// How long the voter waits for registered brokers that are starting too.
-const PEER_WAIT: Duration = Duration::from_secs(3);
 
 /// Before a sole voter boots, replaces its metadata if a reachable broker has later committed metadata.
 ///
@@ -34,9 +35,16 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
     if belongs(disk).await? != QuorumMembership::To(vec![own]) {
         return Ok(());
     }
-    let stored = StoredMetadata::read(disk).await?;
+    let mut stored = StoredMetadata::read(disk).await?;
     if stored.newest.voters().is_some_and(|set| set.all() != [own]) {
         return Ok(());
+    }
+    if stored.newest.sessions().len() > 1 {
+        // After a rollback, reusing a forgotten term would hide the divergence from brokers that start later.
+        let count = 1 + u64::from(crc32c::crc32c(peers.incarnation.as_bytes()).to_be_bytes()[0]);
+        if let Err(error) = stored.skip_terms(count).await {
+            tracing::warn!(%error, "failed to store a new metadata quorum term; continuing with the next one");
+        }
     }
     peers.status.set("checking whether another broker has later metadata than this sole voter");
     let local = &stored.newest;
@@ -72,10 +80,27 @@ pub(super) async fn catch_up_sole_voter<R: Runtime, N: Network>(
         index = image.position().index,
         "another broker has later metadata than this sole voter, whose directory may be a restored copy; adopting that metadata"
     );
-    // The adopted metadata would hide that the partitions are out of date too.
-    StartHistory::rolled_back(image.cluster().unwrap_or_default())
-        .write(disk)
-        .await
-        .map_err(OpenError::Disk)?;
+    if !is_quorum_recovery(local.position().index, image.position().index) {
+        record_rollback(disk, own.node, local, &image).await?;
+    }
     Ok(stored.advance_to(&image).await?)
+}
+
+/// Stores the proof of the rollback, because the adopted metadata would hide that the partitions are out of date too.
+async fn record_rollback<D: Disk>(
+    disk: &D,
+    node: NodeId,
+    local: &Image,
+    adopted: &Image,
+) -> Result<(), DiskError> {
+    let registered = local.incarnation(node);
+    let assumed = || StartHistory::assumed(local.cluster().unwrap_or_default(), registered);
+    let mut starts = StartHistory::read(disk).await.unwrap_or_else(assumed);
+    // A placeholder start records where the previous run's log ended.
+    starts.push(Uuid::nil(), registered, local.position().index);
+    starts.write(disk).await?;
+    let Some(incarnation) = adopted.incarnation(node) else { return Ok(()) };
+    let mut progress = ProgressFile::read(disk).await.unwrap_or_default();
+    progress.brokers.insert(node, MetadataProgress { node, incarnation, index: adopted.position().index });
+    progress.write(disk).await
 }

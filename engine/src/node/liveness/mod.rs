@@ -7,6 +7,7 @@
 //! | `unflushed` | tracking topics that may have unflushed acknowledged records |
 //! | `reachability` | detecting that the voters cannot connect to this broker |
 //! | `maintenance` | moving leadership off brokers in maintenance mode |
+//! | `registration` | comparing the data directory with the previous registration |
 //! | `registration_status` | the reason that a starting node has not registered |
 //! | `disk_health` | reporting a failed, slow or full disk |
 //! | `log_dirs` | publishing the health of each log directory |
@@ -15,6 +16,7 @@ pub(crate) mod disk_health;
 mod log_dirs;
 mod maintenance;
 mod reachability;
+mod registration;
 mod registration_status;
 mod sessions;
 pub(crate) mod state;

@@ -39,6 +39,9 @@ impl<R: Runtime> BrokerLiveness<R> {
                 node.0
             );
         }
+        if let Some(reason) = self.quorum.divergence() {
+            return reason;
+        }
         if self.has_failed_disk(*node) {
             return "cannot register while writes to the data directory fail".to_owned();
         }

@@ -23,11 +23,11 @@ use super::disk_health::DISK_CHECK_INTERVAL;
 use super::state::BrokerLiveness;
 use crate::base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
 use crate::controller::{
-    BrokerRegistration, completes_fencing, fence_records, preferred_leader_records, quarantine_records,
-    register_records,
+    BrokerRegistration, absent_replica_records, completes_fencing, fence_records, preferred_leader_records,
+    quarantine_records, register_records, returned_replica_records,
 };
 use crate::io::Runtime;
-use crate::metadata::{Image, read_unflushed};
+use crate::metadata::{AbsentReplica, Image, read_unflushed};
 use crate::node::catalog::Catalog;
 use crate::node::quorum::change_log::ChangeCause;
 
@@ -49,7 +49,7 @@ const SLOW_DISK_GRACE: Duration = DISK_CHECK_INTERVAL.saturating_add(POLL_INTERV
 const PREFERRED_ELECTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause after a failed registration.
-const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// The time limit for a controlled shutdown.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -105,11 +105,19 @@ impl<R: Runtime> BrokerLiveness<R> {
         let relaxed = stored.topics().filter(|entry| entry.settings.is_relaxed());
         was_relaxed.extend(relaxed.map(|entry| entry.topic.id));
         drop(stored);
+        self.until_start_is_recorded().await;
+        let mut has_logged = false;
         loop {
             let metadata_applied = self.context.metadata_applied.wait();
             let next = |catalog: &Catalog| {
                 let mut directories = Vec::new();
+                let start = self.starting_directory(catalog.image());
                 if catalog.image().incarnation(registration.node) != Some(registration.session.incarnation) {
+                    let absent =
+                        absent_replica_records(catalog.image(), start, |node| self.is_broker_available(node));
+                    if !absent.is_empty() {
+                        return absent;
+                    }
                     let offline = quarantine_records(catalog.image(), registration.node, &quarantined);
                     if !offline.is_empty() {
                         return offline;
@@ -124,11 +132,8 @@ impl<R: Runtime> BrokerLiveness<R> {
                     was_relaxed.contains(&id)
                         || catalog.topic_by_id(id).is_some_and(|entry| entry.settings.is_relaxed())
                 };
-                let registered = catalog.image().incarnation(registration.node);
-                let is_rolled_back =
-                    self.quorum.is_rolled_back(registered) && !planted(Bug::TrustRestartedReplica);
                 let may_be_incomplete = |key: PartitionKey| {
-                    is_rolled_back
+                    start.is_rolled_back
                         || incomplete.contains(&key)
                         || registration.unclean && is_relaxed(key.topic)
                 };
@@ -139,9 +144,18 @@ impl<R: Runtime> BrokerLiveness<R> {
                 records
                     .extend(crate::metadata::cluster_name::initial_record(catalog.image(), catalog.broker()));
                 records.extend(directories);
+                if records.is_empty() {
+                    let has_returned = |key, replica: &AbsentReplica| {
+                        replica.is_in(start.own, &self.context.node.starts) && !quarantined.contains(&key)
+                    };
+                    return returned_replica_records(catalog.image(), has_returned, may_be_incomplete);
+                }
                 records
             };
             let is_registered = next(&self.context.catalog()).is_empty();
+            if is_registered && !std::mem::replace(&mut has_logged, true) {
+                self.log_partitions_without_candidate(self.context.catalog().image());
+            }
             if is_registered || self.is_shutting_down.get() || self.has_failed_disk(self.context.node.id) {
                 metadata_applied.await;
                 continue;

@@ -20,6 +20,7 @@
 //! | `error` | the errors of metadata changes |
 //! | `publisher` | the listener that applies committed metadata on each core |
 //! | `metadata_copy` | copying the metadata to a starting broker |
+//! | `restored_controller` | comparing a sole dedicated controller's metadata with that of its brokers |
 //! | `rollback` | detecting a rolled-back directory; preserving the data of a diverged broker |
 //! | `rollback_evidence` | the stored metadata progress of other brokers |
 //! | `voter_set` | reading and changing the voter set |
@@ -38,6 +39,7 @@ mod raft_driver;
 pub(crate) mod raft_inbox;
 pub(crate) mod reconnects;
 pub(crate) mod requested_change;
+pub(crate) mod restored_controller;
 mod rollback;
 pub(crate) mod rollback_evidence;
 pub(crate) mod state;

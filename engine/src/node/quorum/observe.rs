@@ -32,7 +32,7 @@ const LEADERLESS_MAX: Duration = ELECTION_TIMEOUT_MAX.saturating_mul(2);
 const LEADERLESS_REPORT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The pause between attempts while there is no connection.
-const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// An observer that has not fetched for this long is omitted from quorum descriptions.
 const OBSERVER_TTL: Duration = Duration::from_secs(10);
@@ -40,6 +40,7 @@ const OBSERVER_TTL: Duration = Duration::from_secs(10);
 impl<R: Runtime> MetadataQuorum<R> {
     /// Fetches committed metadata from other brokers until the task is stopped.
     pub(in crate::node) async fn run_metadata_fetcher(self: Rc<Self>) {
+        self.confirm_metadata().await;
         let mut last = None;
         let mut leader_seen_at = self.context.monotonic();
         let (mut reconnects, mut reported) = (Reconnects::default(), leader_seen_at);
@@ -100,7 +101,10 @@ impl<R: Runtime> MetadataQuorum<R> {
         leader.or_else(next).or(connected.first().copied())
     }
 
-    async fn wait_for_fetched_metadata(&self, request: PendingRequest<'_>) -> Option<FetchedMetadata> {
+    pub(super) async fn wait_for_fetched_metadata(
+        &self,
+        request: PendingRequest<'_>,
+    ) -> Option<FetchedMetadata> {
         self.wait_until(self.context.monotonic().after(RESPONSE_TIMEOUT), || request.has_response()).await;
         match request.into_response()? {
             RpcMessage::FetchMetadataResponse { leader, voters, committed, .. } => {
@@ -161,6 +165,10 @@ impl<R: Runtime> MetadataQuorum<R> {
     ) {
         let now = self.context.monotonic();
         self.observers.borrow_mut().insert(to, ObserverProgress { end: after.index, at: now });
+        self.wait_until(now.after(RESPONSE_TIMEOUT), || self.is_confirmed()).await;
+        if !self.is_confirmed() {
+            return;
+        }
         let (leader, deadline) = (self.leader(), now.after(FETCH_WAIT_MAX));
         while self.applied_index.get() <= after.index
             && self.leader() == leader
@@ -170,6 +178,10 @@ impl<R: Runtime> MetadataQuorum<R> {
             self.context.wait_at_most(deadline.since(self.context.monotonic()), changed).await;
         }
         if self.with_member(|member| member.contradicts(after)).await {
+            if self.leader() == Some(to) {
+                // The controller cannot see the contradiction itself while its log is the shorter one.
+                self.handle_diverged(to, self.applied_index.get());
+            }
             // A snapshot would silently replace the entries that the requester has committed.
             return self.notify_diverged(to, after.index);
         }

@@ -178,7 +178,7 @@ impl<R: Runtime> MetadataQuorum<R> {
         // A broker that was fenced because it is unreachable must not register again, or evict its followers from the
         // ISR.
         let is_reachable = self.peers.connection((from, CoreId(0))) > 0;
-        let proposed = if is_reachable {
+        let proposed = if is_reachable && self.is_confirmed() {
             self.propose_locally(base, &records).await
         } else {
             Err(ProposalError::NoLeader)

@@ -166,7 +166,9 @@ impl<R: Runtime> MetadataQuorum<R> {
                  older release. The broker does not vote in the metadata quorum until it has compared its log with the other voters"
             );
         }
-        let own = RestartedVoter { last: voter.last(), voters: voter.voter_set(), is_rolled_back };
+        let has_observers = voter.image().sessions().len() > voter.voters().len();
+        let own =
+            RestartedVoter { last: voter.last(), voters: voter.voter_set(), is_rolled_back, has_observers };
         let mut gate = self.election_gate.borrow_mut();
         let is_admitted = gate.admits(from, message, &own, now);
         let is_request = matches!(message.body, RaftMessageBody::VoteRequest { .. });

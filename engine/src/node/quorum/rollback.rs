@@ -28,7 +28,13 @@ impl<R: Runtime> MetadataQuorum<R> {
     /// Loads the stored progress reports. Call this before the first connection opens.
     pub(in crate::node) fn load_progress(&self) {
         let file = &self.context.node.stored_progress;
-        file.brokers.values().for_each(|report| self.return_on_connect(*report));
+        for report in file.brokers.values() {
+            if report.node == self.context.node.id {
+                self.rollback.check(&self.context.node.starts, *report);
+            } else {
+                self.return_on_connect(*report);
+            }
+        }
         self.rollback.load(file.clone());
     }
 
@@ -99,6 +105,15 @@ impl<R: Runtime> MetadataQuorum<R> {
     pub(super) fn notify_diverged(&self, to: NodeId, index: u64) {
         if self.leader() == Some(self.context.node.id) {
             self.send_if_supported(to, &RpcMessage::Diverged { index });
+            if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+                tracing::error!(
+                    suppressed,
+                    broker = to.0,
+                    index,
+                    "a broker cannot join because it has committed metadata that this quorum lacks: voters were restored from a \
+                     copy. That broker's log names the remedy"
+                );
+            }
         }
     }
 
@@ -110,15 +125,40 @@ impl<R: Runtime> MetadataQuorum<R> {
         if !self.context.node.is_diverged.swap(true, Ordering::Relaxed) {
             self.rollback.update(|file| file.diverged_at = Some(index));
         }
-        if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
-            tracing::error!(
-                suppressed,
-                controller = controller.0,
-                index,
-                "this broker has committed metadata that the quorum lost when a voter was restored from a copy. It keeps its data and \
-                 stays out of the cluster. Save its records with server.read_only=true, then restart it with an empty data directory"
+        if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic())
+            && let Some(reason) = self.divergence()
+        {
+            tracing::error!(suppressed, controller = controller.0, index, "{reason}");
+        }
+    }
+
+    /// The cause and the remedy, if this broker's metadata has diverged from the quorum's.
+    pub(in crate::node) fn divergence(&self) -> Option<String> {
+        let (node, catalog) = (&self.context.node, self.context.catalog());
+        if !node.is_diverged.load(Ordering::Relaxed) {
+            return None;
+        }
+        let mut reason = String::from(
+            "this broker has committed metadata that the quorum lost when a voter was restored from a copy. It keeps its data \
+             and stays out of the cluster. ",
+        );
+        let controllers = catalog
+            .image()
+            .brokers()
+            .filter(|(id, broker)| *id != node.id && broker.is_dedicated_controller());
+        let controllers: Vec<String> = controllers.map(|(id, _)| id.0.to_string()).collect();
+        if !controllers.is_empty() {
+            reason += &format!(
+                "To continue with the brokers' metadata, stop all nodes, run `ringlog cluster recover --data {} --lost {} \
+                 --yes` on the one broker with the highest metadata index (here {}), and start all nodes. ",
+                node.data_dir,
+                controllers.join(","),
+                self.applied_index.get()
             );
         }
+        reason += "To keep the quorum's metadata, save this broker's records with server.read_only=true, then restart it with \
+                   an empty data directory";
+        Some(reason)
     }
 
     /// Whether a metadata snapshot may replace the local log. An operator who recovers the quorum has accepted the

@@ -1,7 +1,7 @@
 //! What this broker knows about rollbacks of its own data directory and of its peers'.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
@@ -13,8 +13,8 @@ use crate::node::sync::local_lock::LocalLock;
 /// The metadata progress reported by peers, and the rollbacks that it has revealed. It lives on core 0.
 #[derive(Default)]
 pub(in crate::node) struct RollbackEvidence {
-    /// Earlier incarnations of this broker that reported more metadata than they left in this directory.
-    rolled_back: RefCell<BTreeSet<Uuid>>,
+    /// The highest metadata index that each earlier incarnation of this broker is known to have stored.
+    reported: RefCell<BTreeMap<Uuid, u64>>,
     file: RefCell<ProgressFile>,
     is_dirty: Cell<bool>,
     changed: Signal,
@@ -29,13 +29,18 @@ impl RollbackEvidence {
 
     /// Checks a peer's record of this broker. Returns whether it is new proof of a rollback.
     pub(super) fn check(&self, starts: &StartHistory, seen: MetadataProgress) -> bool {
-        starts.log_end(seen.incarnation).is_some_and(|end| end < seen.index)
-            && self.rolled_back.borrow_mut().insert(seen.incarnation)
+        let known = self.reported_index(seen.incarnation);
+        self.reported.borrow_mut().insert(seen.incarnation, known.max(seen.index));
+        starts.log_end(seen.incarnation).is_some_and(|end| (known..seen.index).contains(&end))
+    }
+
+    pub(super) fn reported_index(&self, incarnation: Uuid) -> u64 {
+        self.reported.borrow().get(&incarnation).copied().unwrap_or(0)
     }
 
     /// Whether the directory lacks some or all of what the `registered` incarnation wrote.
     pub(super) fn is_rolled_back(&self, starts: &StartHistory, registered: Option<Uuid>) -> bool {
-        registered.is_some_and(|id| starts.log_end(id).is_none() || self.rolled_back.borrow().contains(&id))
+        registered.is_some_and(|id| starts.log_end(id) < Some(self.reported_index(id)))
     }
 
     /// Changes the in-memory copy of `meta/progress`.

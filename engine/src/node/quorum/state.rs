@@ -8,10 +8,11 @@ use uuid::Uuid;
 
 use super::publisher::MetadataPublisher;
 use super::raft_inbox::RaftInbox;
+use super::restored_controller::unconfirmed_image;
 use super::rollback_evidence::RollbackEvidence;
 use crate::base::{Instant, NodeId, Signal, VoterId};
 use crate::io::Runtime;
-use crate::metadata::{Position, ReplicaKey};
+use crate::metadata::{Image, Position, ReplicaKey};
 use crate::node::context::CoreContext;
 use crate::node::peers::metadata_response::SharedSnapshot;
 use crate::node::peers::queues::PeerRpc;
@@ -73,6 +74,8 @@ pub(in crate::node) struct MetadataQuorum<R: Runtime> {
     /// Restricts elections until this broker has registered.
     pub(super) election_gate: RefCell<ElectionGate>,
     pub(super) rollback: RollbackEvidence,
+    /// The metadata that a sole dedicated controller found at startup, until it has been compared with the brokers'.
+    pub(super) unconfirmed: RefCell<Option<Image>>,
     /// Raft messages that the voter has not processed yet.
     pub(super) raft_inbox: RaftInbox,
     /// A broker whose proposal was stale. It may retry before this broker makes its next change.
@@ -113,6 +116,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             local_proposals: RefCell::default(),
             election_gate: RefCell::default(),
             rollback: RollbackEvidence::default(),
+            unconfirmed: RefCell::new(unconfirmed_image(&context.node, &member)),
             raft_inbox: RaftInbox::default(),
             priority_proposer: Cell::new(None),
             stalled_since: Cell::new(None),
@@ -148,6 +152,11 @@ impl<R: Runtime> MetadataQuorum<R> {
     /// Whether the data directory lacks state that the `registered` incarnation wrote.
     pub(in crate::node) fn is_rolled_back(&self, registered: Option<Uuid>) -> bool {
         self.rollback.is_rolled_back(&self.context.node.starts, registered)
+    }
+
+    /// The metadata index that an incarnation of this broker is known to have stored, or 0.
+    pub(in crate::node) fn reported_index(&self, incarnation: Uuid) -> u64 {
+        self.rollback.reported_index(incarnation)
     }
 
     /// Queues a message for the voter. Waits while the queue is full.

@@ -247,7 +247,7 @@ async fn record_start<D: Disk>(
     history.cluster = cluster;
     history.push(membership.incarnation, registered, member.log_end());
     if let Err(error) = history.write(disk).await {
-        tracing::warn!(%error, "failed to record this start; the next start will treat the directory as restored from a copy");
+        tracing::warn!(%error, "failed to record this start; retrying before the broker registers");
     }
     history
 }

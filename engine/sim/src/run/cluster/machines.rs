@@ -258,6 +258,18 @@ impl<'a> Machines<'a> {
         self.machines[broker].unclean = false;
     }
 
+    /// Hides a stopped broker's disks behind empty mount points.
+    pub(super) fn unmount(&mut self, broker: usize) {
+        self.back_up(broker);
+        self.replace_disk(broker);
+    }
+
+    /// Undoes [`Self::unmount`] for a stopped broker.
+    pub(super) fn mount(&mut self, broker: usize) {
+        self.restore_backup(broker);
+        self.machines[broker].disks_replaced -= 1;
+    }
+
     pub(super) fn back_up(&mut self, broker: usize) {
         let machine = &mut self.machines[broker];
         let snapshot = |&disk: &usize| (disk, self.universe.machine(broker).log_dir(disk).snapshot_disk());
@@ -266,6 +278,11 @@ impl<'a> Machines<'a> {
 
     /// Restores a stopped broker's last backup.
     pub(super) fn roll_back(&mut self, broker: usize) {
+        self.restore_backup(broker);
+        self.brokers.story.borrow_mut().rollbacks += 1;
+    }
+
+    fn restore_backup(&mut self, broker: usize) {
         let machine = &mut self.machines[broker];
         let (snapshots, unclean) = machine.backup.as_ref().expect("the run begins with a backup");
         for (disk, snapshot) in snapshots {
@@ -273,7 +290,6 @@ impl<'a> Machines<'a> {
         }
         machine.disks = snapshots.keys().copied().collect();
         machine.unclean = *unclean;
-        self.brokers.story.borrow_mut().rollbacks += 1;
     }
 
     /// Corrupts one of the files that `pick` accepts. The kind of file is drawn first, because segments and their indexes far

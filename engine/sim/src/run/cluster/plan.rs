@@ -187,6 +187,8 @@ pub struct Plan {
     pub(super) joins_at: Option<usize>,
     /// In the end its disk is exchanged for an empty one.
     pub(super) exchange: Option<DiskReplacement>,
+    /// In the end this broker starts once before its disks are mounted.
+    pub(super) unmounted: Option<usize>,
     /// There is one more partition, which whoever is left may lead, and in the end its only replica in sync is gone.
     pub(super) ruin: Option<LastReplicaLoss>,
     /// The longest time that a transaction stays open after its last write, ms.
@@ -242,6 +244,7 @@ impl Plan {
             founders: if random.coin() { 1 } else { (first - 1) / 2 * 2 + 1 },
             absent: (has_quorum && random.coin()).then(|| random.index(brokers)),
             joins_at: None,
+            unmounted: None,
             exchange: [None, Some(DiskReplacement::Alone), Some(DiskReplacement::InTheDark)][random.index(3)]
                 .filter(|_| joins),
             ruin: has(Feature::UncleanElection)
@@ -257,6 +260,8 @@ impl Plan {
         };
         plan.ops = plan.draw_ops(random, brokers);
         plan.joins_at = joins.then(|| random.index(plan.ops.len()));
+        // The first broker may be the only voter.
+        plan.unmounted = (first > 1 && random.index(4) == 0).then(|| 1 + random.index(first - 1));
         plan
     }
 

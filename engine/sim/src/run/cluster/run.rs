@@ -153,6 +153,10 @@ impl Run<'_> {
             self.make_durable_and_cut_power()?;
             self.come_to_rest(None)?;
         }
+        if let Some(broker) = plan.unmounted {
+            self.start_unmounted(broker)?;
+            self.come_to_rest(None)?;
+        }
         self.verify()?;
         if let Some(exchange) = plan.exchange {
             self.exchange(exchange);
@@ -221,6 +225,25 @@ impl Run<'_> {
         (0..self.brokers.count).for_each(|broker| self.machines.stop_exactly(broker, Shutdown::PowerLoss));
         self.heal();
         Ok(())
+    }
+
+    /// A broker runs on empty mount points while clients write, and then restarts with its disks.
+    fn start_unmounted(&mut self, broker: usize) -> CheckResult {
+        self.brokers.trace(|| format!("machine {broker} starts without its disks"));
+        self.machines.stop(broker, Shutdown::Clean);
+        self.machines.unmount(broker);
+        self.heal();
+        self.until("the broker did not start on an empty disk", |run| run.check_serving(broker..broker + 1))?;
+        self.workload.send_everywhere(LAST_BATCHES);
+        self.pass(Duration::from_secs(1))?;
+        self.brokers.trace(|| format!("machine {broker} restarts with its disks"));
+        self.machines.stop(broker, Shutdown::Kill);
+        self.machines.mount(broker);
+        self.heal();
+        self.until("the broker did not start on its own disk", |run| {
+            run.check_serving(broker..broker + 1)?;
+            run.check_voters()
+        })
     }
 
     /// The broker that joined loses its disk, and gets an empty one.

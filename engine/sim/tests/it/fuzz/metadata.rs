@@ -22,6 +22,7 @@ pub(super) fn records() -> Vec<MetadataRecord> {
         unclean_epoch: None,
         elr: Vec::new(),
         last_known_elr: Vec::new(),
+        absent: Vec::new(),
         directories: Vec::new(),
     };
     let unclean_epoch = Some(LeaderEpoch(4));

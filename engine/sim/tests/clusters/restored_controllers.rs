@@ -1,0 +1,116 @@
+//! All dedicated controllers are restored from backups or replaced, while the brokers stay intact.
+
+use engine::base::NodeId;
+use engine::node::StartupStatus;
+use sim::SimNode;
+use sim::world::TaskHandle;
+
+use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
+use crate::metadata_faults::{create_on, image, recover, values};
+use crate::roles::{start, start_isolated};
+
+const CONTROLLERS: &[NodeId] = &[NodeId(4), NodeId(5), NodeId(6)];
+
+type Starting = (usize, (TaskHandle<Result<SimNode, String>>, StartupStatus));
+
+/// Starts all nodes that have `role`, and gives them time to register.
+fn begin_start(cluster: &mut Cluster, role: &str) -> Vec<Starting> {
+    let voters: Vec<usize> = (BROKERS..cluster.nodes.len()).collect();
+    let machines = if role == "broker" { 0..BROKERS } else { BROKERS..cluster.nodes.len() };
+    let starting = machines.map(|machine| (machine, start(cluster, machine, role, &voters))).collect();
+    cluster.universe.pass(WHOLE + SETTLED);
+    starting
+}
+
+fn start_role(cluster: &mut Cluster, role: &str) {
+    for (machine, (starting, status)) in begin_start(cluster, role) {
+        assert_eq!(status.reason(), None, "machine {machine}");
+        let node = cluster.universe.run_until(machine, starting.join());
+        cluster.nodes[machine] = Some(node.expect("the node starts"));
+    }
+}
+
+fn kill_all(cluster: &mut Cluster) {
+    (0..cluster.nodes.len()).for_each(|machine| cluster.kill(machine));
+}
+
+/// A cluster whose brokers are down, and whose controllers run on backups that lack the `late` topics.
+fn with_restored_controllers(seed: u64, count: usize, late: &[&'static str]) -> Cluster {
+    let mut cluster = Cluster::found(seed, 0, BROKERS + count);
+    start_isolated(&mut cluster);
+    create_on(&cluster, "early", &[0, 1, 2]);
+    let back_up = |machine| {
+        cluster.kill(machine);
+        (machine, cluster.universe.machine(machine).snapshot_disk())
+    };
+    let backups: Vec<_> = (BROKERS..BROKERS + count).map(back_up).collect();
+    start_isolated(&mut cluster);
+    late.iter().for_each(|topic| create_on(&cluster, topic, &[1]));
+    kill_all(&mut cluster);
+    backups.iter().for_each(|(machine, backup)| cluster.universe.machine(*machine).restore_disk(backup));
+    start_role(&mut cluster, "controller");
+    cluster
+}
+
+/// The forgotten history is shorter, and longer, than the one that the restored controllers write.
+const LATE_TOPICS: [&[&str]; 2] = [&["a"], &["a", "b", "c", "d", "e", "f", "g", "h"]];
+
+#[test]
+fn a_sole_controller_adopts_the_metadata_of_brokers_that_start_much_later() {
+    for late in LATE_TOPICS {
+        let mut cluster = with_restored_controllers(1, 1, late);
+        start_role(&mut cluster, "broker");
+        late.iter().chain(&["early"]).for_each(|topic| assert_eq!(values(&cluster, topic), ["first"]));
+    }
+}
+
+#[test]
+fn brokers_name_the_command_that_recovers_from_restored_controllers() {
+    for (count, lost, late) in
+        [(3, "4,5,6", LATE_TOPICS[0]), (3, "4,5,6", LATE_TOPICS[1]), (1, "4", LATE_TOPICS[1])]
+    {
+        let mut cluster = with_restored_controllers(2, count, late);
+        if count == 1 {
+            // After another restart, it cannot know that no broker has seen its new entries.
+            kill_all(&mut cluster);
+            start_role(&mut cluster, "controller");
+        }
+        for (_, (_, status)) in begin_start(&mut cluster, "broker") {
+            let reason = status.reason().expect("the broker stays out of the other history");
+            assert!(reason.contains(&format!("--lost {lost} --yes")), "{count} controllers: {reason}");
+        }
+        kill_all(&mut cluster);
+        recover(&cluster, 1, &CONTROLLERS[..count]);
+        start_role(&mut cluster, "controller");
+        start_role(&mut cluster, "broker");
+        late.iter().chain(&["early"]).for_each(|topic| assert_eq!(values(&cluster, topic), ["first"]));
+        assert!(image(&cluster, BROKERS).topic("a").is_some());
+    }
+}
+
+#[test]
+fn empty_controllers_join_the_recovered_cluster_or_go_offline_if_they_started_before_it() {
+    let mut cluster = Cluster::found(3, 0, BROKERS + 3);
+    let replace_controllers = |cluster: &mut Cluster| {
+        for machine in BROKERS..BROKERS + 3 {
+            cluster.kill(machine);
+            cluster.universe.machine(machine).exchange_disk();
+            cluster.give_directory(machine);
+        }
+        start_role(cluster, "controller");
+    };
+    start_isolated(&mut cluster);
+    create_on(&cluster, "orders", &[0, 1, 2]);
+    kill_all(&mut cluster);
+    recover(&cluster, 0, CONTROLLERS);
+    replace_controllers(&mut cluster);
+    start_role(&mut cluster, "broker");
+    let is_offline = |node: &SimNode| node.cores[0].node.directory_status.lost_reason().is_some();
+    let offline: Vec<bool> = cluster.nodes.iter().flatten().map(is_offline).collect();
+
+    replace_controllers(&mut cluster);
+    assert!((BROKERS..BROKERS + 3).all(|machine| image(&cluster, machine).topic("orders").is_some()));
+    assert_eq!(image(&cluster, 0).voters().map(|set| set.all().len()), Some(3));
+    assert_eq!(offline, [false, false, false, true, true, true]);
+    assert_eq!(values(&cluster, "orders"), ["first"]);
+}

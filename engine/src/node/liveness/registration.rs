@@ -1,0 +1,55 @@
+//! The steps that tie a registration to the directory on which the broker runs.
+
+use super::sessions::RETRY_BACKOFF;
+use super::state::BrokerLiveness;
+use crate::base::{Bug, planted};
+use crate::controller::StartingDirectory;
+use crate::io::Runtime;
+use crate::metadata::{Image, StartHistory};
+
+impl<R: Runtime> BrokerLiveness<R> {
+    /// Waits until `meta/starts` lists this incarnation or, if the disk is full, is gone. A file without the registered
+    /// incarnation would pass for an older copy at the next start, and take the unreplicated partitions offline.
+    pub(super) async fn until_start_is_recorded(&self) {
+        let starts = &self.context.node.starts;
+        if StartHistory::read(&self.disk).await.as_ref() == Some(starts) {
+            return;
+        }
+        while starts.write(&self.disk).await.is_err() && StartHistory::remove(&self.disk).await.is_err() {
+            self.context.runtime.sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    /// Compares this broker's metadata directory with its registration in `image`.
+    pub(super) fn starting_directory(&self, image: &Image) -> StartingDirectory {
+        let own = self.context.node.replica_key();
+        let registered = image.incarnation(own.node);
+        StartingDirectory {
+            own,
+            is_rolled_back: image.session(own.node).is_some_and(|session| session.directory == own.directory)
+                && self.quorum.is_rolled_back(registered)
+                && !planted(Bug::TrustRestartedReplica),
+            reported_index: registered.map_or(0, |incarnation| self.quorum.reported_index(incarnation)),
+        }
+    }
+
+    /// Logs the local partitions that have no candidate for leader left.
+    pub(super) fn log_partitions_without_candidate(&self, image: &Image) {
+        let node = &self.context.node;
+        let mut offline = image.unsettled_topics().flat_map(|topic| {
+            let without_candidate = topic.keyed().filter(|(_, state)| {
+                state.replicas.contains(&node.id) && state.isr.is_empty() && !state.holds_high_watermark()
+            });
+            without_candidate.map(|(key, _)| (&topic.name, key.index))
+        });
+        let Some((topic, partition)) = offline.next() else { return };
+        let partitions = 1 + offline.count();
+        tracing::error!(
+            partitions,
+            "partition {topic}/{partition} is offline because neither {} nor another broker is known to have all its \
+             records. If a disk was not mounted, or was restored from a copy, restart its broker with the current disk. \
+             To accept the loss instead, run `ringlog partition elect {topic} --partition {partition} --unclean`",
+            node.data_dir
+        );
+    }
+}

@@ -1,0 +1,123 @@
+//! Lets the only dedicated controller adopt later metadata from its brokers, however long after it they start.
+//!
+//! The controller cannot wait for them at startup, because they may be started only once it is ready. It runs, but
+//! withholds its metadata until it has compared it with theirs. A broker with an entry beyond the log that the
+//! controller found at startup proves a rollback. No broker has seen the entries written since, so they are discarded.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use futures_util::future::join_all;
+
+use super::observe::RETRY_BACKOFF;
+use super::state::MetadataQuorum;
+use crate::base::NodeId;
+use crate::io::{Disk, Runtime};
+use crate::metadata::storage::decode_snapshot;
+use crate::metadata::{Image, Position};
+use crate::node::peers::rpc_message::RpcMessage;
+use crate::node::process::Node;
+use crate::quorum::{CommittedMetadata, QuorumMember};
+
+/// How long a sole voter waits for registered brokers that are starting at the same time.
+pub(in crate::node) const PEER_WAIT: std::time::Duration = std::time::Duration::from_secs(3);
+
+/// The metadata at startup, if this node must compare it with that of its brokers.
+pub(super) fn unconfirmed_image<D: Disk>(node: &Node, member: &QuorumMember<D>) -> Option<Image> {
+    let QuorumMember::Voter(voter) = member else { return None };
+    let image = voter.durable_image();
+    (!node.settings.roles.is_broker() && voter.voters().len() == 1 && node.has_peers(image))
+        .then(|| image.clone())
+}
+
+impl<R: Runtime> MetadataQuorum<R> {
+    /// Whether other nodes may read and change the metadata.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.unconfirmed.borrow().is_none()
+    }
+
+    /// Waits for the first broker, and adopts the latest metadata among the brokers that respond around that time.
+    pub(super) async fn confirm_metadata(self: &Rc<Self>) {
+        let Some(stored) = self.unconfirmed.borrow().clone() else { return };
+        let (mut latest, mut deadline) = (stored.clone(), None);
+        let mut responded = BTreeSet::from([self.context.node.id]);
+        loop {
+            let pending = self.peers.connected().into_iter().filter(|node| !responded.contains(node));
+            let fetches: Vec<_> = pending.map(|node| self.fetch_continuation(node, latest.clone())).collect();
+            for (node, image) in join_all(fetches).await.into_iter().flatten() {
+                responded.insert(node);
+                latest = std::cmp::max_by_key(latest, image, Image::position);
+            }
+            // A broker whose metadata contradicts the stored log sends fetches, but does not respond to them.
+            if responded.len() > 1 || !self.observers.borrow().is_empty() {
+                let now = self.context.monotonic();
+                if now >= *deadline.get_or_insert(now.after(PEER_WAIT))
+                    || latest.sessions().all(|(node, session)| session.is_fenced || responded.contains(&node))
+                {
+                    break;
+                }
+            }
+            self.context.runtime.sleep(RETRY_BACKOFF).await;
+        }
+        // Under another voter set, this node must not write entries alone. It catches up like any other voter.
+        if latest.position() > stored.position() && latest.voters() == stored.voters() {
+            tracing::warn!(
+                local_index = stored.position().index,
+                index = latest.position().index,
+                "a broker has later metadata than this controller, whose directory may be a restored copy; adopting that metadata"
+            );
+            while !self.adopt(latest.clone()).await {
+                self.context.runtime.sleep(PEER_WAIT).await;
+            }
+        }
+        self.unconfirmed.take();
+        self.changed.notify();
+    }
+
+    /// Applies to `image` all that `node` has committed after it. Returns `None` if that broker does not respond.
+    async fn fetch_continuation(&self, node: NodeId, mut image: Image) -> Option<(NodeId, Image)> {
+        loop {
+            let after = image.position();
+            let request = self
+                .peers
+                .send_request(node, |request_id| RpcMessage::FetchMetadata { request_id, after })?;
+            match self.wait_for_fetched_metadata(request).await?.committed {
+                CommittedMetadata::Snapshot(bytes) => image = decode_snapshot(&bytes).ok()?,
+                CommittedMetadata::Entries(entries) => {
+                    for entry in entries {
+                        entry
+                            .decode()
+                            .ok()?
+                            .records
+                            .iter()
+                            .try_for_each(|record| image.apply(record))
+                            .ok()?;
+                        image.advance(entry.position);
+                    }
+                }
+            }
+            if image.position() <= after {
+                return Some((node, image));
+            }
+        }
+    }
+
+    /// Installs `image` at a position after both histories. Returns `false` if the disk fails.
+    async fn adopt(self: &Rc<Self>, mut image: Image) -> bool {
+        let mut member = self.take_member().await;
+        let mut installed = Ok(());
+        if let QuorumMember::Voter(voter) = &mut member {
+            let Position { index, term } = image.position();
+            image.advance(Position {
+                index: index.max(voter.last().index) + 1,
+                term: term.max(voter.status().term) + 1,
+            });
+            installed = voter.catch_up(CommittedMetadata::snapshot(&image)).await;
+            self.log_voter_error(self.drive_voter(voter).await);
+        }
+        self.release_member(member).await;
+        installed
+            .inspect_err(|error| tracing::error!(%error, "failed to store the adopted metadata; retrying"))
+            .is_ok()
+    }
+}
