@@ -107,6 +107,7 @@ impl<R: Runtime> BrokerLiveness<R> {
         drop(stored);
         self.until_start_is_recorded().await;
         let mut has_logged = false;
+        let cordon = self.context.node.log_dirs.cordon(&self.context.node.settings);
         loop {
             let metadata_applied = self.context.metadata_applied.wait();
             let next = |catalog: &Catalog| {
@@ -144,6 +145,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                 records
                     .extend(crate::metadata::cluster_name::initial_record(catalog.image(), catalog.broker()));
                 records.extend(directories);
+                records.extend(cordon.records(catalog.image()));
                 if records.is_empty() {
                     let has_returned = |key, replica: &AbsentReplica| {
                         replica.is_in(start.own, &self.context.node.starts) && !quarantined.contains(&key)
