@@ -12,6 +12,7 @@
 //! | `cordon` | log directories and brokers that get no new replicas |
 //! | `reassign`, `balance` | partition reassignments and rebalance plans |
 //! | `start`, `membership`, `unregister` | broker registration, fencing and removal |
+//! | `absent` | replicas whose directory was replaced or rolled back, and their return |
 //! | `isr`, `eligible` | the ISR and the eligible leader replicas (ELR) |
 //! | `elect`, `successors`, `longest_log`, `unclean` | partition leader elections |
 //! | `maintenance` | brokers that avoid leadership |
@@ -23,6 +24,7 @@
 //! - A rejected item produces no records.
 //! - Names and settings in records are validated and limited in length.
 
+mod absent;
 pub mod balance;
 mod configs;
 mod cordon;
@@ -55,6 +57,7 @@ mod unregister;
 mod version;
 mod voters;
 
+pub use absent::{StartingDirectory, absent_replica_records, returned_replica_records};
 pub use configs::{AlterConfigs, AlterTarget, Alteration, alter_configs};
 pub use cordon::{LocalCordon, is_cordoned, is_directory_cordoned};
 pub use create::{CreateTopic, CreatedTopic, create_topics};

@@ -22,6 +22,8 @@ mod placement;
 mod planted_bugs;
 mod reassign;
 mod replication;
+mod restored_controllers;
+mod returning_disks;
 mod roles;
 mod shard_costs;
 mod shard_requests;
