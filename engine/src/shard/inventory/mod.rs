@@ -19,6 +19,7 @@
 //! | `replicas` | Checks each replica's segments and backlog |
 //! | `journaled` | Reads the changes since the checkpoints, which can explain a missing segment |
 //! | `discrepancy` | Describes a file that differs from the evidence |
+//! | `start_counter` | Finds a directory that is older than the broker's other directories |
 
 pub(super) mod check;
 pub(super) mod discrepancy;
@@ -26,4 +27,5 @@ pub(super) mod format;
 pub(super) mod journaled;
 pub(super) mod replicas;
 mod shards;
+pub(super) mod start_counter;
 pub(super) mod writer;

@@ -75,6 +75,9 @@ fn assignments<W: Write>(
 ) -> anyhow::Result<Vec<(PathBuf, BTreeSet<PartitionKey>)>> {
     let dirs = data_dirs(list)?;
     let image = image(&dirs.metadata, report, out)?;
+    for (path, what) in dirs.stale(Some(image.position().index)) {
+        report.damage(out, &path.display().to_string(), None, &what)?;
+    }
     let intents = MoveIntent::list(&ReadOnlyDisk::new(&dirs.metadata)).now_or_never();
     let intents = intents.expect("a disk that only reads never waits")?;
     let mut all = Vec::new();
@@ -223,6 +226,7 @@ pub(in crate::log) fn image<W: Write>(
                 report.damage(out, &file, None, &error.to_string())?;
             }
         }
+        image.advance(entry.position);
     }
     Ok(image)
 }

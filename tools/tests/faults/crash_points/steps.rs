@@ -61,6 +61,11 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("flush checkpoint", &[(Load, 3), (Start, 2), (Stop, 2)]),
     // Only where a checkpoint is much shorter than the one that lay there, which no phase can be relied on to bring.
     ("truncate checkpoint", &[]),
+    ("makedir inventory", &[]),
+    ("syncdir inventory", &[]),
+    ("write inventory", &[(First, 1), (Load, 3)]),
+    ("flush inventory", &[]),
+    ("remove inventory", &[]),
     ("open log", &[(Load, 6), (Start, 2)]),
     ("allocate log", &[(Load, 6)]),
     ("write log", &[(Load, 40), (Start, 4)]),
