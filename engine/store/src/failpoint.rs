@@ -142,7 +142,7 @@ fn kind(file: &FileName) -> &'static str {
         (Some((_, kind)), _, _) => kind,
         (None, Some("meta"), 0) => "metadata-dir",
         (None, Some("meta"), _) => "metadata",
-(None, Some("inventory"), _) => "inventory",
+        (None, Some("inventory"), _) => "inventory",
         (None, Some("cores"), _) => "core-dir",
         (None, Some("topics"), 1) => "topic-dir",
         (None, Some("topics"), _) => "partition-dir",

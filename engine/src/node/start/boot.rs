@@ -168,17 +168,27 @@ async fn prepare_directories<D: Disk>(
     let (catalog, policy) = (Catalog::new(image.clone(), node), loss_policy(node, image));
     // Every change to a partition raises its epoch, so a partition at epoch 0 has never changed cores.
     let never_moved = |key| image.partition(key).is_some_and(|partition| partition.partition_epoch == 0);
-let has_other_copy = |key| image.partition(key).is_some_and(|state| state.eligible().any(|other| other != node.id));
+    let has_other_copy =
+        |key| image.partition(key).is_some_and(|state| state.eligible().any(|other| other != node.id));
     let mut all = Vec::new();
     for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
         let hosted: Vec<_> = catalog.hosted(node, dir.id).collect();
-        let (journals, report) =
-            match prepare_recovery(disk, &hosted, dir.cores, never_moved, has_other_copy, policy, now).await {
-                Err(error) if dir.id != METADATA_DIRECTORY => {
-                    return Err(LogDirFailure::new(dir, &error).into());
-                }
-                prepared => prepared?,
-            };
+        let (journals, report) = match prepare_recovery(
+            disk,
+            &hosted,
+            dir.cores,
+            never_moved,
+            has_other_copy,
+            policy,
+            now,
+        )
+        .await
+        {
+            Err(error) if dir.id != METADATA_DIRECTORY => {
+                return Err(LogDirFailure::new(dir, &error).into());
+            }
+            prepared => prepared?,
+        };
         report.iter().for_each(|report| log_recovery(None, report, image));
         all.extend(journals);
     }
