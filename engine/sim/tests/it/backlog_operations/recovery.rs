@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use engine::base::Offset;
 use engine::config::TopicSettings;
 use engine::io::{Disk, FileName};
 use engine::journal::file_name;
