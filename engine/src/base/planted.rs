@@ -265,6 +265,8 @@ bugs! {
     OmitDeadLetter,
     /// Share state above the end of a truncated log is kept.
     KeepTruncatedShareState,
+    /// A share group applies `share.auto.offset.reset` to a partition that was added to its topic.
+    SkipAddedPartition,
     /// A streams task is reassigned before its owner has revoked it.
     ReassignRevokingTask,
     /// Replay drops the active tasks of streams group members.

@@ -55,7 +55,7 @@ pub static DEFS: &[Def] = &[
     Def::new("errors.deadletterqueue.copy.record.enable", Kind::Bool, Some("false"), "Whether a dead letter includes the key, value and headers of the original record."),
     Def::new("errors.deadletterqueue.topic.name", Kind::Text, Some(""), "The topic that receives the records that a share group rejects or fails to deliver. Empty means none."),
     kept("share.assignment.interval.ms", int(0), Some("1000"), named!("group.share.assignment.interval.ms"), ASSIGNED_AT_ONCE),
-    Def::new("share.auto.offset.reset", Kind::Text, Some("latest"), "Where a share group starts in a partition that is new to it: latest, earliest, or by_duration: with an ISO 8601 duration."),
+    Def::new("share.auto.offset.reset", Kind::Text, Some("latest"), "Where a share group starts in a topic that is new to it: latest, earliest, or by_duration: with an ISO 8601 duration."),
     Def::new("share.delivery.count.limit", int(2), Some("5"), "Maximum number of delivery attempts for a record.")
         .synonyms(named!("group.share.delivery.count.limit")),
     Def::new("share.heartbeat.interval.ms", int(1), Some("5000"), "The heartbeat interval of the share group's members.")

@@ -13,8 +13,8 @@ use super::response::{
     DescribedConsumerGroup, Effect, GroupError, GroupRejection, GroupResponse, ShareOffset,
 };
 use super::share::{
-    Change, ShareGroup, ShareStateEntry, ShareStateError, ShareStateOperation, ShareStateRequest,
-    ShareStateResult, StagedUpdates,
+    Change, ShareGroup, ShareStateError, ShareStateOperation, ShareStateRequest, ShareStateResult,
+    StagedUpdates,
 };
 use crate::base::{Now, Offset, PartitionKey, Token, TopicId};
 use crate::share::ShareSnapshot;
@@ -32,15 +32,17 @@ impl Coordinator {
     pub fn share_snapshots(&self) -> impl Iterator<Item = (&str, PartitionKey, &ShareSnapshot)> {
         let store = &self.share_states;
         store.groups().flat_map(move |group| {
-            let existing = store.partitions(group).filter(move |key| self.image.partition(*key).is_some());
-            existing.filter_map(move |key| Some((group.as_str(), key, &store.durable(group, key)?.snapshot)))
+            let topics = store.topics(group).into_iter().filter_map(move |id| self.image.topic_by_id(id));
+            topics.flat_map(|topic| topic.keyed()).filter_map(move |(key, _)| {
+                Some((group.as_str(), key, &store.durable(group, key, &self.image)?.snapshot))
+            })
         })
     }
 
     /// The existing topics that a share group subscribes to or has state for.
     #[must_use]
     pub fn share_topics(&self, name: &str) -> BTreeSet<String> {
-        let stored: BTreeSet<TopicId> = self.share_states.partitions(name).map(|key| key.topic).collect();
+        let stored = self.share_states.topics(name);
         let mut topics = self.share_group(name).map(ShareGroup::subscribed).unwrap_or_default();
         topics.retain(|topic| self.image.topic(topic).is_some());
         topics.extend(stored.into_iter().filter_map(|id| Some(self.image.topic_by_id(id)?.name.clone())));
@@ -50,14 +52,14 @@ impl Coordinator {
     /// A share group's durable progress in a partition, or `None` if it has no start offset yet.
     #[must_use]
     pub fn share_offset(&self, name: &str, key: PartitionKey) -> Option<ShareOffset> {
-        let state = self.share_states.durable(name, key)?;
+        let state = self.share_states.durable(name, key, &self.image)?;
         Some(ShareOffset { start: state.snapshot.start_offset(), leader_epoch: state.leader_epoch })
     }
 
     /// The number of `readable` offsets that a share group has not finished, or `None` if it has no start offset.
     #[must_use]
     pub fn share_lag(&self, name: &str, key: PartitionKey, readable: Range<Offset>) -> Option<i64> {
-        Some(self.share_states.durable(name, key)?.snapshot.lag_within(readable))
+        Some(self.share_states.durable(name, key, &self.image)?.snapshot.lag_within(readable))
     }
 
     fn share_group(&self, name: &str) -> Result<&ShareGroup, GroupRejection> {
@@ -96,9 +98,10 @@ impl Coordinator {
             // The leader may know of a new partition before this broker does.
             _ if self.image.partition(key).is_none() => return Err(ShareStateError::Unavailable),
             _ if !self.share_states.has_capacity(&name, 1) => return Err(ShareStateError::Full),
-            _ => ShareStateEntry::new(&self.image).after(owner, operation)?,
+            _ => self.share_states.new_entry(&name, key.topic, &self.image).after(owner, operation)?,
         };
-        let loaded = if is_claim { entry.state.clone() } else { None };
+        let state = entry.state.as_ref().or_else(|| self.share_states.implied(&name, key));
+        let loaded = state.filter(|_| is_claim).cloned();
         self.share_states.stage(name, key, Some(entry), updates);
         Ok(loaded)
     }
@@ -152,12 +155,34 @@ impl Coordinator {
         if !self.share_states.has_capacity(name, added) {
             return unavailable("The coordinator has reached its memory limit for share state.");
         }
-        let new = ShareStateEntry::new(&self.image);
-        for (key, start) in offsets {
-            let entry = self.share_states.latest(name, key).unwrap_or(&new).reset_to(start);
-            self.share_states.stage(name.to_owned(), key, Some(entry), updates);
-        }
+        offsets.into_iter().for_each(|(key, start)| self.stage_reset(name, key, start, updates));
         Ok(())
+    }
+
+    /// If this broker's metadata lags, the epoch is too old. That can repeat records, but cannot skip any.
+    fn stage_reset(&mut self, name: &str, key: PartitionKey, start: Offset, updates: &mut StagedUpdates) {
+        let new = self.share_states.new_entry(name, key.topic, &self.image);
+        let leader_epoch = self.image.partition(key).map(|state| state.leader_epoch);
+        let entry = self.share_states.latest(name, key).unwrap_or(&new).reset_to(start, leader_epoch);
+        self.share_states.stage(name.to_owned(), key, Some(entry), updates);
+    }
+
+    /// Repeats the offset resets that an earlier release stored without a leader epoch, so that leaders detect
+    /// truncations from now on. Call it after [`Coordinator::loaded`].
+    pub fn upgrade_share_resets(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let store = &self.share_states;
+        let partitions = store.groups().flat_map(|name| store.partitions(name).map(move |key| (name, key)));
+        let resets = partitions.filter_map(|(name, key)| {
+            let state = store.latest(name, key)?.state.as_ref()?;
+            let is_due = state.leader_epoch.is_none() && self.image.partition(key).is_some();
+            is_due.then(|| (name.clone(), key, state.snapshot.start_offset()))
+        });
+        for (name, key, start) in resets.collect::<Vec<_>>() {
+            // Separate appends are combined into batches of a safe size.
+            let mut updates = StagedUpdates::default();
+            self.stage_reset(&name, key, start, &mut updates);
+            self.append_share_state(now, updates, None, out);
+        }
     }
 
     pub(super) fn delete_share_offsets(

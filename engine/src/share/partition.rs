@@ -131,6 +131,8 @@ pub struct AcquireRequest {
     pub records_max: usize,
     /// Whether to stop within a batch at the limits, instead of completing it (KIP-1206).
     pub record_limit: bool,
+    /// Whether the response has no records of other partitions.
+    pub is_first: bool,
     /// When the locks start.
     pub now: Instant,
 }
@@ -219,6 +221,12 @@ impl SharePartition {
         available.map(|(offsets, _)| offsets.start).or((self.free_locks(config) > 0).then_some(self.end))
     }
 
+    /// Whether the next delivery of the record at `offset` is its last, which needs a response of its own.
+    #[must_use]
+    pub fn is_last_attempt(&self, offset: Offset, config: &ShareGroupConfig) -> bool {
+        self.unfinished.within(offset..offset.plus(1)).any(|(_, old)| old.count >= config.delivery_limit - 1)
+    }
+
     /// When the first lock expires, or `None` if no record is locked.
     #[must_use]
     pub fn next_expiry(&self) -> Option<Instant> {
@@ -290,15 +298,15 @@ impl SharePartition {
             let count = old.count.saturating_add(1);
             // A record that crashes its consumer must not use up the deliveries of its neighbors. From half the
             // limit, records are therefore delivered in shrinking sets, and on their own for the last attempt.
-            let suspect = old.count >= ((limit + 1) / 2).max(2);
+            let is_last = count >= limit;
+            let suspect = is_last || old.count >= ((limit + 1) / 2).max(2);
             let mut records = length(&available);
             if suspect {
-                if !acquisition.ranges.is_empty() {
+                if !acquisition.ranges.is_empty() || is_last && !acquisition.request.is_first {
                     acquisition.wanted = 0;
                     return;
                 }
-                acquisition.wanted =
-                    if count >= limit { 1 } else { (records / 2).clamp(1, acquisition.wanted) };
+                acquisition.wanted = if is_last { 1 } else { (records / 2).clamp(1, acquisition.wanted) };
             }
             if suspect || acquisition.request.record_limit {
                 records = records.min(acquisition.wanted);

@@ -68,6 +68,10 @@ pub struct ShareSnapshot {
 }
 
 impl ShareSnapshot {
+    /// The state of a group that has finished no record.
+    pub const UNREAD: ShareSnapshot =
+        ShareSnapshot { unfinished: Vec::new(), end: Offset::ZERO, earlier_epochs: Vec::new() };
+
     /// The state of a group that has finished exactly the records below `start`. A negative offset counts as 0.
     #[must_use]
     pub fn starting_at(start: Offset) -> ShareSnapshot {
@@ -139,7 +143,12 @@ impl ShareSnapshot {
 
     /// Discards the state from where `log` differs from the writer's log. A former leader can have unreplicated records
     /// of its own epoch at offsets that its successor used for others.
+    ///
+    /// An offset reset lists no epochs and is left alone: such records are older than the reset, which finishes them too.
     pub fn truncate_diverged(&mut self, writer_epoch: LeaderEpoch, log: EpochLookup<'_>) {
+        if self.earlier_epochs.is_empty() {
+            return;
+        }
         let mut epochs = std::iter::once((writer_epoch, self.end)).chain(self.earlier_epochs.iter().copied());
         let common_end = epochs.find_map(|(epoch, end)| {
             log(epoch).filter(|found| found.0 == epoch).map(|found| found.1.min(end))

@@ -4,7 +4,8 @@ use engine::metadata::{Operation, ResourceType};
 use engine::node::LagTimestampCache;
 use sim::share_session::{ACCEPT, ack};
 use wire::{
-    ErrorCode, create_acls, delete_records, find_coordinator, share_group_describe, share_group_heartbeat,
+    ErrorCode, create_acls, create_partitions, delete_records, find_coordinator, share_group_describe,
+    share_group_heartbeat,
 };
 use wire::{
     alter_share_group_offsets as alter, delete_share_group_offsets as delete,
@@ -18,7 +19,7 @@ const GROUP: &str = "workers";
 const TOPIC: &str = "jobs";
 const ONE_COORDINATOR: (&str, &str) = ("offsets.topic.num.partitions", "1");
 
-fn reset(cluster: &Cluster, machine: usize, partition_index: i32, start_offset: i64) -> ErrorCode {
+pub(crate) fn reset(cluster: &Cluster, machine: usize, partition_index: i32, start_offset: i64) -> ErrorCode {
     let partitions = vec![alter::RequestPartition { partition_index, start_offset }];
     let request = alter::Request {
         group_id: GROUP,
@@ -47,13 +48,13 @@ fn offsets(cluster: &Cluster, machine: usize) -> Result<Vec<(i64, i64)>, ErrorCo
     if group.error_code.is_err() { Err(group.error_code) } else { Ok(rows.collect()) }
 }
 
-/// The lag of the first partition, as the metrics report it.
+/// The lag of the last partition that has a start offset, as the metrics report it.
 fn scraped_lag(cluster: &Cluster, machine: usize) -> Option<i64> {
     cluster.nodes[machine].as_ref()?.cores.iter().find_map(|core| {
         let core = core.clone();
         let query =
             async move { core.groups.group_lag(&mut LagTimestampCache::default(), |_, _| true).await };
-        cluster.universe.run_until(machine, query).topics.first()?.commits[0].lag
+        cluster.universe.run_until(machine, query).topics.first()?.commits.last()?.lag
     })
 }
 
@@ -130,6 +131,42 @@ fn offsets_and_lag_follow_resets_and_survive_a_coordinator_crash() {
     leave(&cluster, GROUP, "second");
     assert_eq!(delete_offsets(&cluster, machine), ErrorCode::None);
     assert_eq!(offsets(&cluster, machine), Ok(vec![]));
+}
+
+#[test]
+fn only_added_partitions_start_at_their_first_record() {
+    for is_stopped in [false, true] {
+        let mut cluster = Cluster::found_with(932, (BROKERS, BROKERS), &[ONE_COORDINATOR]);
+        cluster.create_replicated(TOPIC, 2, 3);
+        eventually(&cluster, "an append", || cluster.produce_to(TOPIC, 1, "older than the group"));
+        assert_eq!(ShareConsumer::new(&cluster, GROUP, "first", TOPIC).fetch(&cluster, &[]).deliveries(), []);
+        if is_stopped {
+            leave(&cluster, GROUP, "first");
+        }
+        let topics = vec![create_partitions::Topic { name: TOPIC, count: 3, assignments: None }];
+        call(
+            &cluster,
+            0,
+            3,
+            &create_partitions::Request { topics, timeout_ms: 10_000, validate_only: false },
+        );
+        cluster.universe.pass(SETTLED);
+        eventually(&cluster, "an append", || cluster.produce_to(TOPIC, 2, "job"));
+        if is_stopped {
+            cluster.crash(loaded_coordinator(&cluster));
+            cluster.universe.pass(SETTLED);
+        }
+        let machine = loaded_coordinator(&cluster);
+        assert_eq!(offsets(&cluster, machine), Ok(vec![(0, 0), (-1, -1), (0, 1)]));
+        assert_eq!(scraped_lag(&cluster, machine), Some(1));
+        let deliveries = [1, 2].map(|index| {
+            let leader = cluster.leader_of(TOPIC, index as usize).expect("a leader");
+            ShareConsumer::at(&cluster, leader, (GROUP, "first"), (TOPIC, index))
+                .fetch(&cluster, &[])
+                .deliveries()
+        });
+        assert_eq!(deliveries, [vec![], vec![(0, 1)]]);
+    }
 }
 
 #[test]

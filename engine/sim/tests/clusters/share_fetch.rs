@@ -8,13 +8,12 @@ use engine::record::{BatchBuilder, BatchHeader, Codec};
 use engine::txn::ProducerIdAndEpoch;
 use sim::node::SimNode;
 use sim::share_session::{ACCEPT, CLOSE_EPOCH, REJECT, RELEASE, RENEW, ShareResponse, ShareSession, ack};
-use wire::{
-    ErrorCode, alter_client_quotas as quotas, alter_share_group_offsets as alter, create_acls, delete_records,
-};
+use wire::{ErrorCode, alter_client_quotas as quotas, create_acls, delete_records};
 
 use crate::cluster::Cluster;
+use crate::share_admin::reset;
 use crate::share_client::{
-    ShareConsumer, call, coordinator, decode, eventually, join, leave, set_group_configs, topic_id,
+    ShareConsumer, call, coordinator, eventually, join, leave, set_group_configs, topic_id,
 };
 use crate::transactions::elect_first;
 use crate::txn_client::{NO_VERIFICATION, create, markers, replica, send, transactional};
@@ -164,6 +163,33 @@ fn partitions_on_all_cores_take_turns_and_share_one_record_limit() {
 }
 
 #[test]
+fn a_record_is_alone_in_its_response_on_its_last_attempt() {
+    for limit in [2, 5] {
+        let cluster = start(1, &[]);
+        configure(&cluster, "share.delivery.count.limit", &limit.to_string());
+        assert_eq!(cluster.create(0, TOPIC, 4), ErrorCode::None);
+        let all: Vec<_> = (0..4).map(|index| ((topic_id(&cluster, TOPIC), index), Vec::new())).collect();
+        let (mut session, mut last_attempts) = (ShareSession::new(cluster.connect(0), GROUP, "a"), 0);
+        for round in 0..60 {
+            // The records arrive in turn, so last attempts compete with earlier ones.
+            if round < 8 {
+                cluster.produce_to(TOPIC, round / 2, "job").expect("an offset");
+            }
+            let response = cluster.universe.run_until(0, session.fetch(&all)).expect("a response");
+            if response.deliveries().iter().any(|(_, count)| *count == limit) {
+                assert_eq!(response.deliveries().len(), 1, "limit {limit}");
+                last_attempts += 1;
+            }
+            for data in &response.partitions {
+                let acks = data.acquired.iter().map(|(offsets, _)| ack(offsets.clone(), RELEASE)).collect();
+                cluster.universe.run_until(0, session.acknowledge(&[(data.partition, acks)]));
+            }
+        }
+        assert_eq!(last_attempts, 8, "limit {limit}");
+    }
+}
+
+#[test]
 fn waiting_members_are_served_in_order_and_a_disconnect_releases_locks() {
     let cluster = single_broker(&[]);
     let began = cluster.universe.now();
@@ -250,12 +276,7 @@ fn the_initial_offset_is_durable_and_resets_and_deletions_move_it() {
     // The state from before the reset would deliver this batch next.
     produce(&cluster, 1);
     leave(&cluster, GROUP, "a");
-    let partitions = vec![alter::RequestPartition { partition_index: 0, start_offset: 5 }];
-    let request = alter::Request {
-        group_id: GROUP,
-        topics: vec![alter::RequestTopic { topic_name: TOPIC, partitions }],
-    };
-    assert_eq!(decode::<alter::Response>(0, &call(&cluster, 0, 0, &request)).error_code, ErrorCode::None);
+    assert_eq!(reset(&cluster, 0, 0, 5), ErrorCode::None);
     let mut b = consumer(&cluster, "b");
     b.session.max_records = 1;
     check(&b.fetch(&cluster, &[]), &[(5..=9, 1)], &[0]);
@@ -424,6 +445,25 @@ fn records_that_reuse_offsets_after_an_unclean_election_are_delivered() {
 }
 
 #[test]
+fn a_reset_is_lowered_to_where_an_unclean_election_truncates_the_log() {
+    let (mut cluster, [former, leader, coordinator]) = three_brokers();
+    produce(&cluster, 1);
+    // The replica that survives has no record of the epoch of the reset.
+    cluster.kill(former);
+    eventually(&cluster, "a failover", || cluster.leader(TOPIC).filter(|machine| *machine == leader));
+    cluster.universe.pass(PAUSE);
+    produce(&cluster, 1);
+    leave(&cluster, GROUP, "a");
+    assert_eq!(reset(&cluster, coordinator, 0, 20), ErrorCode::None);
+    cluster.kill(leader);
+    cluster.start_some(vec![former]);
+    let mut a = consumer(&cluster, "a");
+    cluster.universe.pass(PAUSE);
+    produce(&cluster, 2);
+    check(&next_records(&cluster, &mut a), &[(10..=29, 1)], &[10, 20]);
+}
+
+#[test]
 fn the_unreplicated_records_of_a_former_leader_are_delivered_after_its_unclean_election() {
     let (mut cluster, [leader, follower, _]) = three_brokers();
     produce(&cluster, 1);
@@ -454,17 +494,16 @@ fn start_standalone(cluster: &mut Cluster, settings: &[(&str, &str)]) {
     cluster.nodes[0] = Some(started.expect("the broker starts"));
 }
 
-/// Cuts the power after a group has accepted unflushed records, restarts with `settings` and checks that the group
+/// Cuts the power after a group has finished unflushed records, restarts with `settings` and checks that the group
 /// receives exactly the new records. Returns whether they reused any offsets.
-fn refill_after_power_loss(seed: u64, settings: &[(&str, &str)]) -> bool {
+fn refill_after_power_loss(seed: u64, settings: &[(&str, &str)], finish: fn(&Cluster)) -> bool {
     let mut cluster = Cluster::found(seed, 0, 1);
     start_standalone(&mut cluster, &[]);
     configure(&cluster, "share.auto.offset.reset", "earliest");
     create(&cluster, TOPIC, &[0], &[("flush.messages", "1000000")]);
-    let mut a = ShareConsumer::new(&cluster, GROUP, "a", TOPIC);
+    join(&cluster, GROUP, "a", &[TOPIC]);
     produce(&cluster, 2);
-    check(&next_records(&cluster, &mut a), &[(0..=19, 1)], &[0, 10]);
-    assert_eq!(a.acknowledge(&cluster, &[ack(0..=19, ACCEPT)]), ErrorCode::None);
+    finish(&cluster);
     cluster.crash(0);
     start_standalone(&mut cluster, settings);
     let kept = cluster.consume(TOPIC).len() as i64;
@@ -474,13 +513,28 @@ fn refill_after_power_loss(seed: u64, settings: &[(&str, &str)]) -> bool {
     kept < 20
 }
 
+fn accept_all(cluster: &Cluster) {
+    let mut a = consumer(cluster, "a");
+    check(&next_records(cluster, &mut a), &[(0..=19, 1)], &[0, 10]);
+    assert_eq!(a.acknowledge(cluster, &[ack(0..=19, ACCEPT)]), ErrorCode::None);
+}
+
+#[test]
+fn a_reset_is_lowered_to_where_a_power_loss_truncates_the_log() {
+    let reset_to_end = |cluster: &Cluster| {
+        leave(cluster, GROUP, "a");
+        assert_eq!(reset(cluster, 0, 0, 20), ErrorCode::None);
+    };
+    assert!((0..20).any(|seed| refill_after_power_loss(seed, &[], reset_to_end)), "no run lost records");
+}
+
 #[test]
 fn a_standalone_broker_delivers_records_that_reuse_offsets_after_a_power_loss() {
-    assert!((0..20).any(|seed| refill_after_power_loss(seed, &[])), "no run lost records");
+    assert!((0..20).any(|seed| refill_after_power_loss(seed, &[], accept_all)), "no run lost records");
 }
 
 #[test]
 fn reused_offsets_are_delivered_if_the_topic_is_made_durable_after_the_power_loss() {
     let durable = [("log.flush.interval.ms", "0")];
-    assert!((0..20).any(|seed| refill_after_power_loss(seed, &durable)), "no run lost records");
+    assert!((0..20).any(|seed| refill_after_power_loss(seed, &durable, accept_all)), "no run lost records");
 }

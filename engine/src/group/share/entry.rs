@@ -17,18 +17,22 @@ pub(crate) struct ShareStateEntry {
     sequence: u64,
     /// An index of the metadata log at which the topic existed.
     metadata_index: u64,
+    /// The topic's partition count when the group first stored state for it. Entries from releases without this field
+    /// have 0, so all partitions count as added and no record is skipped.
+    pub(super) initial_partitions: i32,
     /// `None` until the start offset has been chosen.
     pub(crate) state: Option<StoredShareState>,
 }
 
 impl ShareStateEntry {
     /// An unclaimed entry for a topic that exists in `image`.
-    pub(crate) fn new(image: &Image) -> ShareStateEntry {
+    pub(super) fn new(image: &Image, initial_partitions: i32) -> ShareStateEntry {
         ShareStateEntry {
             owner: None,
             claim_epoch: LeaderEpoch(0),
             sequence: 0,
             metadata_index: image.position().index,
+            initial_partitions,
             state: None,
         }
     }
@@ -67,10 +71,9 @@ impl ShareStateEntry {
         }
     }
 
-    /// The entry after an offset reset, which fences the owner.
-    pub(crate) fn reset_to(&self, start: Offset) -> ShareStateEntry {
-        let state =
-            Some(StoredShareState { snapshot: ShareSnapshot::starting_at(start), leader_epoch: None });
+    /// The entry after an offset reset, which fences the owner. The epoch lets a later leader detect a truncation.
+    pub(crate) fn reset_to(&self, start: Offset, leader_epoch: Option<LeaderEpoch>) -> ShareStateEntry {
+        let state = Some(StoredShareState { snapshot: ShareSnapshot::starting_at(start), leader_epoch });
         ShareStateEntry { owner: None, state, ..*self }
     }
 
@@ -94,6 +97,7 @@ impl ShareStateEntry {
                 .and_then(|state| state.leader_epoch)
                 .map_or(-1, |epoch| epoch.0),
             snapshot: &snapshot,
+            initial_partitions: self.initial_partitions,
         })
     }
 
@@ -109,6 +113,7 @@ impl ShareStateEntry {
             claim_epoch: LeaderEpoch(value.claim_epoch),
             sequence: value.sequence as u64,
             metadata_index: value.metadata_index as u64,
+            initial_partitions: value.initial_partitions,
             state: snapshot.map(|snapshot| StoredShareState { snapshot, leader_epoch }),
         })
     }

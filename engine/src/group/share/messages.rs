@@ -70,7 +70,7 @@ pub enum ShareStateOperation {
 pub struct StoredShareState {
     /// The state.
     pub snapshot: ShareSnapshot,
-    /// The epoch of the leader that wrote it, or `None` if AlterShareGroupOffsets did.
+    /// The leader epoch in which it was written or reset, if that is known.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 

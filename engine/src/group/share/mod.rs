@@ -22,7 +22,6 @@ mod state;
 mod store;
 
 pub(super) use change::{Change, read};
-pub(super) use entry::ShareStateEntry;
 pub(super) use heartbeat::check;
 pub use messages::{
     ShareHeartbeatRequest, ShareStateError, ShareStateOperation, ShareStateRequest, ShareStateResult,

@@ -4,17 +4,23 @@
 //! validated against the latest staged entry, because that is the one they follow in the log. Queries see only
 //! durable entries.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use wire::DecodeError;
 use wire::stored::share_group::{STATE_KEY, StateKey, key_bytes, read_key};
 
 use super::entry::ShareStateEntry;
 use super::messages::StoredShareState;
-use crate::base::{PartitionKey, TopicId};
+use crate::base::{Bug, PartitionKey, TopicId, planted};
 use crate::group::limits::SHARE_STATE_BYTES_MAX;
 use crate::group::managed::Record;
 use crate::metadata::Image;
+use crate::share::ShareSnapshot;
+
+/// The state of a partition that was added after the group began to read its topic. It is implied instead of stored,
+/// so it holds as soon as the partition exists, even if the group has no members or no coordinator.
+static ADDED_PARTITION: StoredShareState =
+    StoredShareState { snapshot: ShareSnapshot::UNREAD, leader_epoch: None };
 
 /// The versions of one partition's entry. `None` is a tombstone.
 #[derive(Debug, Default)]
@@ -66,8 +72,34 @@ impl ShareStateStore {
         self.groups.get(group).into_iter().flat_map(|entries| entries.keys().copied())
     }
 
-    pub(crate) fn durable(&self, group: &str, key: PartitionKey) -> Option<&StoredShareState> {
-        self.groups.get(group)?.get(&key)?.durable.as_ref()?.state.as_ref()
+    /// The topics for which a group has any state.
+    pub(crate) fn topics(&self, group: &str) -> BTreeSet<TopicId> {
+        self.partitions(group).map(|key| key.topic).collect()
+    }
+
+    /// A partition's stored or implied state, or `None` if `share.auto.offset.reset` has yet to be applied.
+    pub(crate) fn durable(&self, group: &str, key: PartitionKey, image: &Image) -> Option<&StoredShareState> {
+        let stored = || self.groups.get(group)?.get(&key)?.durable.as_ref()?.state.as_ref();
+        stored().or_else(|| image.partition(key).and(self.implied(group, key)))
+    }
+
+    /// The state of a partition that has none stored, if it was added after the group began to read its topic.
+    pub(crate) fn implied(&self, group: &str, key: PartitionKey) -> Option<&'static StoredShareState> {
+        let is_added = key.index >= self.initial_partitions(group, key.topic)?;
+        (is_added && !planted(Bug::SkipAddedPartition)).then_some(&ADDED_PARTITION)
+    }
+
+    /// An unclaimed entry for a partition of a topic that exists in `image`.
+    pub(crate) fn new_entry(&self, group: &str, topic: TopicId, image: &Image) -> ShareStateEntry {
+        let current = image.topic_by_id(topic).map_or(0, |topic| topic.partitions.len() as i32);
+        ShareStateEntry::new(image, self.initial_partitions(group, topic).unwrap_or(current))
+    }
+
+    /// Every entry of a topic repeats this count, so the first one is enough.
+    fn initial_partitions(&self, group: &str, topic: TopicId) -> Option<i32> {
+        let keys = PartitionKey { topic, index: 0 }..=PartitionKey { topic, index: i32::MAX };
+        let first = self.groups.get(group)?.range(keys).find_map(|(_, versions)| versions.latest())?;
+        Some(first.initial_partitions)
     }
 
     pub(crate) fn latest(&self, group: &str, key: PartitionKey) -> Option<&ShareStateEntry> {

@@ -24,7 +24,10 @@ impl CoordinatorMachine for Coordinator {
     type Task = std::convert::Infallible;
 
     fn empty(catalog: &Catalog) -> Coordinator {
-        Coordinator::new(catalog.broker().groups.clone())
+        let mut coordinator = Coordinator::new(catalog.broker().groups.clone());
+        // Loading needs the leader epochs and each group's own session timeout.
+        coordinator.update_metadata(catalog);
+        coordinator
     }
 
     fn replay(
@@ -47,8 +50,9 @@ impl CoordinatorMachine for Coordinator {
         Coordinator::replay_end(self, producer, committed);
     }
 
-    fn loaded(&mut self, now: Now, partition: PartitionKey, _out: &mut Vec<Effect>) {
+    fn loaded(&mut self, now: Now, partition: PartitionKey, out: &mut Vec<Effect>) {
         let inconsistent = Coordinator::loaded(self, now);
+        self.upgrade_share_resets(now, out);
         if !inconsistent.is_empty() {
             let (count, first) =
                 (inconsistent.len(), &inconsistent[..inconsistent.len().min(LOGGED_GROUPS_MAX)]);

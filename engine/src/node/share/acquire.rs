@@ -56,6 +56,8 @@ struct LockedBatches<C> {
     ranges: Vec<AcquiredRange>,
     slices: Vec<Slice<C>>,
     is_from_disk: bool,
+    /// The only record is on its last delivery attempt, so no other record may share its response.
+    is_last_attempt: bool,
 }
 
 fn record_count<'a>(ranges: impl Iterator<Item = &'a AcquiredRange>) -> u64 {
@@ -102,12 +104,12 @@ impl<R: Runtime> ShareLeader<R> {
         budget: &mut AcquireBudget,
         selected: &mut SelectedRecords<R>,
     ) -> Acquired {
-        let LockedBatches { ranges, slices, is_from_disk } = locked;
+        let LockedBatches { ranges, slices, is_from_disk, is_last_attempt } = locked;
         let (records, bytes) = (record_count(ranges.iter()), slices.iter().map(|slice| slice.len()).sum());
         let redelivered = record_count(ranges.iter().filter(|range| range.delivery_count > 1));
         self.context.counters.share_records_acquired.add(records);
         self.context.counters.share_records_redelivered.add(redelivered);
-        budget.records = budget.records.saturating_sub(records as usize);
+        budget.records = if is_last_attempt { 0 } else { budget.records.saturating_sub(records as usize) };
         budget.bytes = budget.bytes.saturating_sub(bytes);
         budget.is_first = false;
         let source = if !is_from_disk {
@@ -135,6 +137,10 @@ impl<R: Runtime> ShareLeader<R> {
         let config = &partition.config();
         for attempt in 0..READS_MAX {
             let Some(from) = self.next_offset(partition, config) else { break };
+            // Sessions rotate their partitions, so this one comes first in a later fetch.
+            if !budget.is_first && partition.records.borrow().is_last_attempt(from, config) {
+                break;
+            }
             let offsets = budget.records.min(config.locks_max) << attempt;
             let in_memory =
                 self.shard.reader().bytes_in_memory(partition.key, from, from.plus(offsets as i64));
@@ -161,6 +167,7 @@ impl<R: Runtime> ShareLeader<R> {
                 read_from: from,
                 records_max: budget.records,
                 record_limit: budget.record_limit,
+                is_first: budget.is_first,
                 now: self.context.monotonic(),
             };
             let locked = lock_records(partition, &request, budget.batch_size, fetched, config)?;
@@ -208,6 +215,7 @@ fn lock_records<C: Clone + std::ops::Deref<Target = [u8]>>(
     let ranges = records.acquire(request, batches.iter().map(|read| read.batch.clone()), config);
     let slices = batches::acquired_slices(&fetched.slices, &batches, &ranges);
     Ok(LockedBatches {
+        is_last_attempt: ranges.iter().any(|range| range.delivery_count >= config.delivery_limit),
         ranges: batches::split_ranges(ranges, &batches, batch_size),
         slices,
         is_from_disk: false,

@@ -143,7 +143,7 @@ impl<R: Runtime> ShareLeader<R> {
         Err(ErrorCode::NotLeaderOrFollower)
     }
 
-    /// Discards the state of records that an unclean election has lost, because other records reuse their offsets.
+    /// Discards the state of records that a truncation has removed, because other records reuse their offsets.
     fn without_truncated_records(
         &self,
         key: PartitionKey,
@@ -152,9 +152,8 @@ impl<R: Runtime> ShareLeader<R> {
         let StoredShareState { mut snapshot, leader_epoch } = stored;
         let current = self.shard.bounds(key)?.leader_epoch;
         // After a restore from a backup, the stored epoch can be ahead. The state is then limited to the log end.
-        if let Some(epoch) = leader_epoch
-            && let Some(epoch_end) = self.shard.reader().epoch_end(key, epoch.min(current))?
-        {
+        let epoch = leader_epoch.map_or(current, |epoch| epoch.min(current));
+        if let Some(epoch_end) = self.shard.reader().epoch_end(key, epoch)? {
             snapshot.truncate(epoch_end.end);
         }
         let unclean_epoch =

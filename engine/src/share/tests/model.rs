@@ -84,7 +84,8 @@ impl Model {
         records_max: usize,
         record_limit: bool,
     ) -> Vec<usize> {
-        let request = AcquireRequest { owner, read_from, records_max, record_limit, now: self.now };
+        let request =
+            AcquireRequest { owner, read_from, records_max, record_limit, is_first: true, now: self.now };
         let batches = self.log.iter().filter(|batch| batch.offsets.end > read_from).cloned();
         let mut acquired = Vec::new();
         for range in self.real.acquire(&request, batches, &self.config) {

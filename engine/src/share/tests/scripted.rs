@@ -41,6 +41,7 @@ impl Queue {
             read_from,
             records_max,
             record_limit: self.record_limit,
+            is_first: true,
             now: Instant(0),
         };
         let batches = self.log.iter().filter(|batch| batch.offsets.end > read_from).cloned();

@@ -5,12 +5,14 @@ use std::time::Duration;
 use engine::base::{LeaderEpoch, Offset, PartitionKey};
 use engine::group::ShareStateError::{Fenced, Full, StaleLeaderEpoch, Unavailable, UnknownGroup};
 use engine::group::{
-    ConsumerHeartbeatResponse, GroupError, GroupRequest, GroupResponse, ShareHeartbeatRequest,
+    ConsumerHeartbeatResponse, Effect, GroupError, GroupRequest, GroupResponse, ShareHeartbeatRequest,
     ShareStateOperation, ShareStateRequest, ShareStateResult, StoredShareState,
 };
 use engine::share::ShareSnapshot;
 use uuid::Uuid;
-use wire::stored::share_group::{EPOCH_KEY, MEMBER_KEY, TARGET_EPOCH_KEY, TARGET_KEY};
+use wire::stored::share_group::{
+    EPOCH_KEY, MEMBER_KEY, STATE_KEY, StateKey, TARGET_EPOCH_KEY, TARGET_KEY, key_bytes,
+};
 
 use super::crew::{Mate, image, keys, topic_id};
 use super::world::{GROUP, World, at, outsider, settings};
@@ -202,7 +204,24 @@ fn a_reset_fences_the_owner_and_requires_an_empty_group() {
     assert!(
         matches!(response, GroupResponse::AlterShareOffsets(Err(e)) if e.error == GroupError::NonEmptyGroup)
     );
-    expect(&mut restarted(world), claim(2, 3), loaded(4, None));
+    expect(&mut restarted(world), claim(2, 3), loaded(4, Some(0)));
+}
+
+#[test]
+fn state_without_a_partition_count_or_reset_epoch_skips_nothing() {
+    let mut world = new_world();
+    let state_key = key_bytes(STATE_KEY, &StateKey { group: GROUP, topic_id: key().topic.0, partition: 0 });
+    // A reset to offset 4 as earlier releases store it: no owner, epoch -1, the snapshot and no tagged fields.
+    let value = [&[0; 38][..], &[0xff; 4], &[3, 0, 8], &[0]].concat();
+    world.coordinator.replay(&state_key, Some(&value)).unwrap();
+    let (now, mut effects) = (at(world.now), Vec::new());
+    world.coordinator.loaded(now);
+    world.coordinator.upgrade_share_resets(now, &mut effects);
+    let Some(Effect::Append(id, _)) = effects.pop() else { panic!("the reset was not stored again") };
+    world.coordinator.appended(now, id, Ok(()), &mut effects);
+    expect(&mut world, claim(1, 3), loaded(4, Some(0)));
+    let start = |index| Some(world.coordinator.share_offset(GROUP, PartitionKey { index, ..key() })?.start.0);
+    assert_eq!([0, 1, 2].map(start), [Some(4), Some(0), None]);
 }
 
 #[test]

@@ -90,10 +90,14 @@ message! {
         0.. => sequence: i64;
         /// An index of the metadata log at which the topic existed.
         0.. => metadata_index: i64;
-        /// The epoch of the leader that wrote the snapshot; -1 if no leader did.
+        /// The leader epoch in which the snapshot was written or reset; -1 if unknown.
         0.. => snapshot_epoch: i32;
         /// The encoded snapshot; empty until the start offset has been chosen.
         0.. => snapshot: &'a [u8];
+    }
+    tags {
+        /// The topic's partition count when the group first stored state for it; 0 if unknown.
+        0, 0.. => initial_partitions: i32;
     }
 }
 
