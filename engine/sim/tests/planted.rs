@@ -84,6 +84,7 @@ fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
         Bug::ReleaseForeignLocks | Bug::OmitDeadLetter => &[ShareGroups],
         Bug::ShareAbortedRecords => &[ShareGroups, Transactions],
         Bug::KeepTruncatedShareState => &[ShareGroups, UncleanElection],
+        Bug::SkipAddedPartition => &[GroupOperations],
         Bug::ReassignRevokingTask | Bug::AcceptZombieCommit => &[StreamsGroups],
         Bug::ForgetActiveTasks => &[StreamsGroups, Elections, Restarts],
         _ => return None,

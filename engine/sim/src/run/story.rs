@@ -188,6 +188,12 @@ story! {
     redeliveries,
     /// Records in a share group's dead-letter topic.
     dead_letters,
+    /// Partitions that were added to a topic while a group consumed it.
+    partitions_added,
+    /// Offset resets of a group.
+    offsets_reset,
+    /// Group members that fell silent until their sessions expired.
+    members_expired,
     /// Tasks that the members of a streams group gave up.
     tasks_revoked,
     /// Offset commits that a streams group refused because of their member epoch.
@@ -234,7 +240,7 @@ const BY_QUORUM: [&str; 7] =
 const TOO_BY_QUORUM: [&str; 4] = ["crashes", "stops_at_steps", "faults", "damages"];
 
 /// What only clusters do.
-const BY_CLUSTER: [&str; 17] = [
+const BY_CLUSTER: [&str; 20] = [
     "failovers",
     "joined",
     "isolated",
@@ -248,6 +254,9 @@ const BY_CLUSTER: [&str; 17] = [
     "share_acks",
     "redeliveries",
     "dead_letters",
+    "partitions_added",
+    "offsets_reset",
+    "members_expired",
     "tasks_revoked",
     "commits_fenced",
     "streams_transactions",
@@ -269,11 +278,14 @@ const TOO_BY_CLUSTER: [&str; 11] = [
     "damages",
 ];
 
-/// Counts that only seeds with a share group, a streams group or telemetry raise.
-const BY_OPTIONAL_CLIENTS: [&str; 7] = [
+/// Counts that only seeds with a share group, a streams group, group operations or telemetry raise.
+const BY_OPTIONAL_CLIENTS: [&str; 10] = [
     "share_acks",
     "redeliveries",
     "dead_letters",
+    "partitions_added",
+    "offsets_reset",
+    "members_expired",
     "tasks_revoked",
     "commits_fenced",
     "streams_transactions",

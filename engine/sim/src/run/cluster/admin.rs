@@ -155,6 +155,30 @@ pub(super) async fn create_internal(brokers: &Brokers, partitions: &[Rc<Partitio
     }
 }
 
+/// Changes a group's settings in a cluster without faults.
+pub(super) async fn set_group_configs(
+    brokers: &Brokers,
+    group: &str,
+    values: &[(&str, String)],
+    random: &mut Random,
+) -> CheckResult {
+    const VERSION: i16 = 1;
+    let configs = values.iter().map(|(name, value)| alter::AlterableConfig {
+        name,
+        config_operation: alter::OPERATION_SET,
+        value: Some(value),
+    });
+    let resource_type = wire::describe_configs::RESOURCE_GROUP;
+    let resource = alter::Resource { resource_type, resource_name: group, configs: configs.collect() };
+    let request = alter::Request { resources: vec![resource], validate_only: false };
+    let body = brokers.request(0, (VERSION, &request), random).await.ok_or("altering the group timed out")?;
+    let response = alter::Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
+    match response.responses.first() {
+        Some(result) if result.error_code == ErrorCode::None => Ok(()),
+        result => Err(format!("the settings of group {group} were refused: {result:?}")),
+    }
+}
+
 /// Sets `flush.messages` of a partition's topic. Returns whether the change was acknowledged.
 pub(super) async fn set_flush_messages(
     brokers: &Brokers,

@@ -72,6 +72,8 @@ pub enum Feature {
     StreamsGroups,
     /// A client pushes metrics to any broker while its subscription changes
     Telemetry,
+    /// A group of any type gets more partitions, has its offsets reset and loses members to session expiry
+    GroupOperations,
 }
 
 impl Feature {
@@ -128,7 +130,9 @@ impl FeatureOverrides {
             let is_drawn = match feature {
                 // Separate streams keep the runs of the seeds without these features stable.
                 Feature::LogDirs | Feature::Telemetry => feature.random(seed).index(4) == 0,
-                Feature::ShareGroups | Feature::StreamsGroups => feature.random(seed).coin(),
+                Feature::ShareGroups | Feature::StreamsGroups | Feature::GroupOperations => {
+                    feature.random(seed).coin()
+                }
                 _ => random.index(if is_rare { 4 } else { 2 }) == 0,
             };
             self.on.contains(feature) || is_drawn && !self.off.contains(feature)

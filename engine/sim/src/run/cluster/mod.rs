@@ -13,6 +13,7 @@
 //! | `members` | a consumer group |
 //! | `queue` | a share group |
 //! | `streams`, `streams_commit` | a streams group and its offset commits |
+//! | `group_operations` | added partitions, offset resets and member expiry, in a group of any type |
 //! | `telemetry` | a client metrics subscription and its client |
 //! | `transactor`, `keyed_writer` | the keyed topic's transactional and non-transactional producers |
 //! | `auditor` | the keyed topic's consumer |
@@ -40,6 +41,7 @@ mod committer;
 mod consumer;
 pub mod features;
 mod fetch;
+mod group_operations;
 mod history;
 mod invariants;
 mod keyed_writer;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::brokers::BROKERS;
 use super::features::{Feature, FeatureOverrides};
+use super::group_operations::{HEARTBEAT_MS, SESSION_MS};
 use super::members::MEMBERS;
 use super::transactor;
 use crate::network::NetFaults;
@@ -282,6 +283,14 @@ impl Plan {
             ("group.streams.max.session.timeout.ms", LONGER_THAN_ANY_RUN_MS),
             ("group.streams.initial.rebalance.delay.ms", 500),
             ("group.streams.num.standby.replicas", 1),
+            ("group.initial.rebalance.delay.ms", 0),
+            ("group.min.session.timeout.ms", SESSION_MS),
+            ("group.consumer.min.session.timeout.ms", SESSION_MS),
+            ("group.consumer.min.heartbeat.interval.ms", HEARTBEAT_MS),
+            ("group.share.min.session.timeout.ms", SESSION_MS),
+            ("group.share.min.heartbeat.interval.ms", HEARTBEAT_MS),
+            ("group.streams.min.session.timeout.ms", SESSION_MS),
+            ("group.streams.min.heartbeat.interval.ms", HEARTBEAT_MS),
             // Releasing the default ballast would free more space than a run can use.
             ("ringlog.disk.ballast.bytes", 16 << 10),
         ];

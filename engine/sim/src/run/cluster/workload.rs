@@ -10,6 +10,7 @@ use super::brokers::Brokers;
 use super::committer::Committer;
 use super::consumer::consume;
 use super::features::Feature;
+use super::group_operations::GroupOperations;
 use super::invariants::is_writable;
 use super::ledger::Partition;
 use super::members::{GroupMembers, MEMBERS};
@@ -43,6 +44,7 @@ pub(super) struct Workload {
     auditor: Option<Rc<Auditor>>,
     share_group: Option<ShareGroup>,
     streams_group: Option<Rc<StreamsGroup>>,
+    group_operations: Option<GroupOperations>,
     telemetry: Option<Rc<TelemetryWorkload>>,
 }
 
@@ -80,9 +82,10 @@ impl Workload {
         let keyed =
             plan.keyed.map_or(Vec::new(), |topic| partitions_of(TOPIC, topic.partitions, topic.in_sync_min));
         let transacts = plan.has(Feature::Transactions);
-        let has_groups = [Feature::Groups, Feature::ShareGroups, Feature::StreamsGroups]
-            .into_iter()
-            .any(|feature| plan.has(feature));
+        let has_groups =
+            [Feature::Groups, Feature::ShareGroups, Feature::StreamsGroups, Feature::GroupOperations]
+                .into_iter()
+                .any(|feature| plan.has(feature));
         let internal = [(OFFSETS_TOPIC, transacts || has_groups), (TRANSACTIONS_TOPIC, transacts)]
             .into_iter()
             .filter(|(_, is_used)| *is_used)
@@ -106,12 +109,16 @@ impl Workload {
             auditor,
             share_group,
             streams_group,
+            group_operations: plan.has(Feature::GroupOperations).then(|| GroupOperations::new(plan)),
             telemetry: plan.has(Feature::Telemetry).then(|| Rc::new(TelemetryWorkload::new(plan.seed))),
         }
     }
 
     /// Stores the group settings, before the topics are created.
     pub(super) async fn configure_groups(&self) -> CheckResult {
+        if let Some(operations) = &self.group_operations {
+            operations.configure(&self.brokers).await?;
+        }
         let Some(group) = &self.share_group else { return Ok(()) };
         group.configure(&self.brokers).await
     }
@@ -126,6 +133,7 @@ impl Workload {
         self.auditor.iter().for_each(|auditor| auditor.start(brokers, random));
         self.share_group.iter().for_each(|group| group.start(brokers));
         self.streams_group.iter().for_each(|group| group.start(brokers));
+        self.group_operations.iter().for_each(|operations| operations.start(brokers));
         self.telemetry.iter().for_each(|telemetry| telemetry.start(brokers));
         if let Some((committer, members)) = self.groups.clone() {
             for number in 0..MEMBERS {
@@ -220,6 +228,7 @@ impl Workload {
         let behind = self.producers.iter().chain(&self.probes).find_map(|producer| producer.is_behind());
         let behind = behind.or_else(|| self.auditor.as_ref()?.is_behind());
         let behind = behind.or_else(|| self.streams_group.as_ref()?.is_behind(&self.brokers));
+        let behind = behind.or_else(|| self.group_operations.as_ref()?.is_behind());
         let behind = behind.or_else(|| self.telemetry.as_ref()?.is_behind(&self.brokers));
         behind.or_else(|| self.groups.as_ref()?.1.is_behind(&self.brokers)).map_or(Ok(()), Err)
     }

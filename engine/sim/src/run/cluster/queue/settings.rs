@@ -1,9 +1,9 @@
 //! The share group's settings, and the topics that exist only for it.
 
-use wire::{ErrorCode, Message, Reader, create_topics, incremental_alter_configs as alter};
+use wire::create_topics;
 
 use crate::random::Random;
-use crate::run::cluster::admin::{config, create};
+use crate::run::cluster::admin::{config, create, set_group_configs};
 use crate::run::cluster::brokers::Brokers;
 use crate::run::cluster::fetch::IsolationLevel;
 use crate::run::topic::CheckResult;
@@ -58,7 +58,6 @@ impl ShareSettings {
     }
 
     async fn alter_group(&self, brokers: &Brokers, random: &mut Random) -> CheckResult {
-        const VERSION: i16 = 1;
         let isolation = match self.isolation {
             IsolationLevel::ReadUncommitted => "read_uncommitted",
             IsolationLevel::ReadCommitted => "read_committed",
@@ -74,21 +73,6 @@ impl ShareSettings {
         values.extend(
             self.has_dead_letters.then(|| ("errors.deadletterqueue.topic.name", DEAD_LETTERS.to_owned())),
         );
-        let configs = values.iter().map(|(name, value)| alter::AlterableConfig {
-            name,
-            config_operation: alter::OPERATION_SET,
-            value: Some(value),
-        });
-        let resource_type = wire::describe_configs::RESOURCE_GROUP;
-        let resource = alter::Resource { resource_type, resource_name: GROUP, configs: configs.collect() };
-        let request = alter::Request { resources: vec![resource], validate_only: false };
-        let body =
-            brokers.request(0, (VERSION, &request), random).await.ok_or("altering the group timed out")?;
-        let response =
-            alter::Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
-        match response.responses.first() {
-            Some(result) if result.error_code == ErrorCode::None => Ok(()),
-            result => Err(format!("the share group's settings were refused: {result:?}")),
-        }
+        set_group_configs(brokers, GROUP, &values, random).await
     }
 }
