@@ -6,9 +6,10 @@ use std::time::Duration;
 use super::alter::{self, AlterOp};
 use super::broker::BrokerSettings;
 use super::def::{self, ConfigError};
-use super::describe::{DescribedSetting, Source};
+use super::describe::{DescribedSetting, DescribedSynonym, Source};
 use super::group::{ConsumerGroupSettings, GroupOverrides};
 use super::inherit::{describe_one, inherited};
+use super::streams::check_rack_tags;
 
 pub use super::group_defs::DEFS;
 
@@ -31,7 +32,17 @@ pub fn resolve(overrides: &BTreeMap<String, String>, settings: &ConsumerGroupSet
 /// Every setting of a group with its value and where that comes from, by name.
 #[must_use]
 pub fn describe(overrides: &BTreeMap<String, String>, broker: &BrokerSettings) -> Vec<DescribedSetting> {
-    let one = |def| describe_one(def, overrides.get(def.name), Source::GroupOverride, broker);
+    let one = |def: &'static def::Def| {
+        let mut setting = describe_one(def, overrides.get(def.name), Source::GroupOverride, broker);
+        if def.default.is_some() && setting.synonyms.iter().all(|synonym| synonym.source != Source::Default) {
+            setting.synonyms.push(DescribedSynonym {
+                name: def.synonyms.first().map_or(def.name, |synonym| synonym.name),
+                value: def.default.map(str::to_owned),
+                source: Source::Default,
+            });
+        }
+        setting
+    };
     DEFS.iter().map(one).collect()
 }
 
@@ -44,6 +55,7 @@ pub fn alter(
     ops: &[(String, AlterOp)],
     broker: &BrokerSettings,
 ) -> Result<BTreeMap<String, String>, ConfigError> {
+    ops.iter().try_for_each(|(name, op)| check_rack_tags(name, op.value()))?;
     let current =
         |def: &'static def::Def| overrides.get(def.name).cloned().unwrap_or_else(|| inherited(def, broker).0);
     let altered = alter::apply(overrides, ops, |name, value| def::find(DEFS, name, value), &current)?;

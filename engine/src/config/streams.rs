@@ -167,6 +167,14 @@ fn bound_name(name: &str, bound: &str) -> String {
     format!("streams.{bound}.{}", name.trim_start_matches("streams.").trim_start_matches("num."))
 }
 
+/// Refuses an empty tag. This needs the value as it was sent, because stored lists omit empty items.
+pub(super) fn check_rack_tags(name: &str, value: &str) -> Result<(), ConfigError> {
+    if name == RACK_TAGS && value.contains(',') && value.split(',').any(|tag| tag.trim().is_empty()) {
+        return Err(ConfigError::new(name, value, "a tag must not be empty".to_owned()));
+    }
+    Ok(())
+}
+
 fn rack_tags(list: &str) -> Vec<String> {
     list_items(list).take(RACK_TAGS_MAX).map(str::to_owned).collect()
 }

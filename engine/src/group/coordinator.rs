@@ -16,7 +16,7 @@ use super::pending_offsets::{PendingTxnOffsets, committed};
 use super::request::{GroupRequest, JoinGroupRequest, LeavingMember, OffsetCommitRequest};
 use super::response::{
     DescribedConsumerGroup, Effect, FetchedOffsets, GroupDescription, GroupError, GroupListing,
-    GroupResponse, LeaveResult, OffsetAndMetadata,
+    GroupRejection, GroupResponse, LeaveResult, OffsetAndMetadata,
 };
 use super::share::ShareStateStore;
 use super::timers::{Timer, Timers};
@@ -130,10 +130,13 @@ impl Coordinator {
         self.groups.get(group).filter(|g| g.managed().is_none()).map(Group::describe)
     }
 
-    /// A group of the new protocol in full, `None` if there is none.
-    #[must_use]
-    pub fn describe_consumer(&self, group: &str) -> Option<DescribedConsumerGroup> {
-        self.groups.get(group)?.consumer.as_ref().map(|c| c.describe(group, &self.settings))
+    /// Describes a consumer group (KIP-848) and its members.
+    ///
+    /// # Errors
+    /// GROUP_ID_NOT_FOUND if there is no consumer group of that name.
+    pub fn describe_consumer(&self, group: &str) -> Result<DescribedConsumerGroup, GroupRejection> {
+        let consumer = self.groups.get(group).and_then(|g| g.consumer.as_ref());
+        consumer.map(|c| c.describe(group, &self.settings)).ok_or_else(|| self.not_found(group, "consumer"))
     }
 
     /// Whether a member of that epoch may read what a group has committed. Nobody in particular (no
@@ -406,6 +409,7 @@ impl Coordinator {
         let name = &ask.who.group;
         let refused = match self.groups.get(name) {
             Some(_) => None,
+            None if ask.who.generation >= 0 && ask.knows_epochs => Some(GroupError::GroupIdNotFound),
             None if ask.who.generation >= 0 => Some(GroupError::IllegalGeneration),
             None if name.len() > GROUP_ID_BYTES_MAX => Some(GroupError::InvalidGroupId),
             None if self.groups.len() >= GROUPS_MAX => Some(GroupError::CoordinatorNotAvailable),

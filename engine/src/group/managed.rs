@@ -17,6 +17,14 @@ use crate::config::GroupSettings;
 use crate::metadata::{Image, Position};
 use crate::security::Authorizer;
 
+/// The epoch of a new group's empty assignment. As in Kafka, the first computed assignment has the next epoch.
+pub(crate) const INITIAL_EPOCH: i32 = 1;
+
+/// The group epoch that follows `epoch`, which is 0 for a group that is being created.
+pub(crate) fn next_group_epoch(epoch: i32) -> i32 {
+    epoch.max(INITIAL_EPOCH).saturating_add(1)
+}
+
 /// A key and a value of `__consumer_offsets`. A tombstone has no value.
 pub(crate) type Record = (Vec<u8>, Option<Vec<u8>>);
 

@@ -123,7 +123,7 @@ impl Coordinator {
         } else if self.share_group(name).is_ok() {
             self.stage_resets(name, offsets, &mut updates)
         } else {
-            let create = Step { changes: vec![Change::create_group()], ..Step::default() };
+            let create = Step { changes: Change::create_group(), ..Step::default() };
             match self.plan_step(now, name, &SHARE, true, |_, _| Ok(create)) {
                 Ok(step) => {
                     self.enqueue(

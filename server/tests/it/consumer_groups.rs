@@ -68,7 +68,7 @@ fn beat(client: &mut Client, version: i16, request: &heartbeat::Request<'_>) -> 
 fn a_client_of_version_0_is_given_an_id_and_one_of_version_1_brings_its_own() {
     let (_broker, mut client) = started();
     let told = beat(&mut client, 0, &joins("", "orders"));
-    assert_eq!((told.error_code, told.member_epoch, told.heartbeat_interval_ms), (ErrorCode::None, 1, 5000));
+    assert_eq!((told.error_code, told.member_epoch, told.heartbeat_interval_ms), (ErrorCode::None, 2, 5000));
     assert!(Uuid::parse_str(&told.member_id.unwrap()).is_ok());
     let owned: usize = told.assignment.unwrap().topic_partitions.iter().map(|t| t.partitions.len()).sum();
     assert_eq!(owned, 4);
@@ -86,8 +86,8 @@ fn a_group_is_listed_and_described_as_what_it_is() {
             broker.restart();
             client = broker.client();
             // It loads before it serves.
-            let again = heartbeat::Request { member_epoch: 1, ..joins("one", "orders") };
-            assert_eq!(beat(&mut client, 1, &again).member_epoch, 1);
+            let again = heartbeat::Request { member_epoch: 2, ..joins("one", "orders") };
+            assert_eq!(beat(&mut client, 1, &again).member_epoch, 2);
         }
         let request = list_groups::Request { types_filter: vec!["Consumer"], ..Default::default() };
         let body = client.call(5, &request);
@@ -95,16 +95,18 @@ fn a_group_is_listed_and_described_as_what_it_is() {
         assert_eq!(listed.groups.len(), 1);
         assert_eq!((&*listed.groups[0].group_type, &*listed.groups[0].group_state), ("consumer", "Stable"));
 
-        let request = describe::Request { group_ids: vec![GROUP, "other"], ..Default::default() };
+        let request = describe::Request { group_ids: vec![GROUP, "other", ""], ..Default::default() };
         let body = client.call(1, &request);
         let described = describe::Response::decode(1, &mut Reader::new(&body)).unwrap();
         let group = &described.groups[0];
-        assert_eq!((group.group_epoch, group.assignment_epoch, &*group.assignor_name), (1, 1, "uniform"));
+        assert_eq!((group.group_epoch, group.assignment_epoch, &*group.assignor_name), (2, 2, "uniform"));
         let member = &group.members[0];
-        assert_eq!((&*member.member_id, member.member_epoch, member.member_type), ("one", 1, 1));
+        assert_eq!((&*member.member_id, member.member_epoch, member.member_type), ("one", 2, 1));
         assert_eq!(&*member.assignment.topic_partitions[0].topic_name, "orders");
         assert_eq!(member.assignment, member.target_assignment);
         assert_eq!(described.groups[1].error_code, ErrorCode::GroupIdNotFound);
+        assert_eq!(described.groups[1].error_message.as_deref(), Some("Group other not found."));
+        assert_eq!(described.groups[2].error_code, ErrorCode::InvalidGroupId);
 
         let body = client.call(6, &describe_groups::Request { groups: vec![GROUP], ..Default::default() });
         let classic = describe_groups::Response::decode(6, &mut Reader::new(&body)).unwrap();
@@ -134,7 +136,7 @@ fn leave_group_evicts_a_member_by_member_id_or_instance_id() {
 #[test]
 fn a_stale_epoch_is_told_on_commit_and_on_fetch() {
     let (_broker, mut client) = started();
-    assert_eq!(beat(&mut client, 1, &joins("one", "orders")).member_epoch, 1);
+    assert_eq!(beat(&mut client, 1, &joins("one", "orders")).member_epoch, 2);
     let commit = |client: &mut Client, version: i16, epoch: i32| {
         let partition = offset_commit::Partition { committed_offset: 7, ..Default::default() };
         let topic =
@@ -150,9 +152,9 @@ fn a_stale_epoch_is_told_on_commit_and_on_fetch() {
         let told = offset_commit::Response::decode(version, &mut Reader::new(&body)).unwrap();
         told.topics[0].partitions[0].error_code
     };
-    assert_eq!(commit(&mut client, 9, 1), ErrorCode::None);
+    assert_eq!(commit(&mut client, 9, 2), ErrorCode::None);
     assert_eq!(commit(&mut client, 9, 0), ErrorCode::StaleMemberEpoch);
-    assert_eq!(commit(&mut client, 8, 1), ErrorCode::UnsupportedVersion);
+    assert_eq!(commit(&mut client, 8, 2), ErrorCode::UnsupportedVersion);
     let fetch = |client: &mut Client, member: Option<&'static str>, epoch: i32| {
         let group =
             offset_fetch::Group { group_id: GROUP, member_id: member, member_epoch: epoch, topics: None };
@@ -160,9 +162,9 @@ fn a_stale_epoch_is_told_on_commit_and_on_fetch() {
         let told = offset_fetch::Response::decode(9, &mut Reader::new(&body)).unwrap();
         (told.groups[0].error_code, told.groups[0].topics.len())
     };
-    assert_eq!(fetch(&mut client, Some("one"), 1), (ErrorCode::None, 1));
+    assert_eq!(fetch(&mut client, Some("one"), 2), (ErrorCode::None, 1));
     assert_eq!(fetch(&mut client, Some("one"), 9), (ErrorCode::StaleMemberEpoch, 0));
-    assert_eq!(fetch(&mut client, Some("two"), 1), (ErrorCode::UnknownMemberId, 0));
+    assert_eq!(fetch(&mut client, Some("two"), 2), (ErrorCode::UnknownMemberId, 0));
     assert_eq!(fetch(&mut client, None, -1), (ErrorCode::None, 1));
 }
 
@@ -188,19 +190,19 @@ fn a_topic_that_is_created_later_reaches_the_group() {
         ..joins("one", "")
     };
     let told = beat(&mut client, 1, &request);
-    assert_eq!((told.error_code, told.member_epoch), (ErrorCode::None, 1));
+    assert_eq!((told.error_code, told.member_epoch), (ErrorCode::None, 2));
     assert_eq!(client.create_topic("payments", 2, &[]), ErrorCode::None);
     let began = Instant::now();
     loop {
         let again = heartbeat::Request {
             group_id: GROUP,
             member_id: "one",
-            member_epoch: 1,
+            member_epoch: 2,
             topic_partitions: Some(Vec::new()),
             ..heartbeat::Request::default()
         };
         let told = beat(&mut client, 1, &again);
-        if told.member_epoch == 2 {
+        if told.member_epoch == 3 {
             assert_eq!(told.assignment.unwrap().topic_partitions[0].partitions, [0, 1]);
             return;
         }

@@ -126,6 +126,8 @@ fn only_acquired_batches_are_sent_from_memory_and_from_disk() {
         check(&a.fetch(&cluster, &[]), &[(0..=29, 1)], &[0, 10, 20]);
         (b.session.max_records, b.session.record_limit) = (4, true);
         check(&b.fetch(&cluster, &[]), &[(30..=33, 1)], &[30]);
+        b.session.max_bytes = 0;
+        check(&b.fetch(&cluster, &[]), &[], &[]);
         (b.session.max_records, b.session.max_bytes) = (500, 1);
         check(&b.fetch(&cluster, &[]), &[(34..=39, 1)], &[30]);
         assert_eq!(b.acknowledge(&cluster, &[ack(0..=0, ACCEPT)]), ErrorCode::InvalidRecordState);

@@ -25,6 +25,11 @@ pub(crate) const CONSUMER: &str = "consumer";
 impl ConsumerGroup {
     /// A member of the classic protocol joins, for the first time or again.
     pub(crate) fn join(&self, ask: &JoinGroupRequest, place: &StepContext<'_>) -> Result<Step, GroupError> {
+        let migration = &place.settings.consumer.migration;
+        // Without migration in either direction, the group would mix both protocols forever.
+        if !migration.upgrade && !migration.downgrade {
+            return Err(GroupError::InconsistentGroupProtocol);
+        }
         let protocol = self.agreed(ask)?;
         let subscription = Subscription::from_bytes(&protocol.metadata)
             .map_err(|_| GroupError::InconsistentGroupProtocol)?;

@@ -14,7 +14,7 @@ use crate::base::{PartitionKey, TopicId};
 use crate::config::{Assignor, GroupSettings};
 use crate::group::GroupError;
 use crate::group::limits::REGEXES_PER_GROUP_MAX;
-use crate::group::managed::{self, MetadataCheck, StepContext};
+use crate::group::managed::{self, MetadataCheck, StepContext, next_group_epoch};
 use crate::group::reconcile::{ReportedOwnership, Target, next};
 use crate::group::response::GroupRejection;
 use crate::metadata::Image;
@@ -60,6 +60,8 @@ impl Draft<'_> {
         let resubscribed = before.is_none_or(|b| {
             (&b.names, &b.regex, &b.rack) != (&self.member.names, &self.member.regex, &self.member.rack)
                 || acl_identity(b, place.authorizer) != acl_identity(&self.member, place.authorizer)
+                || b.assignor != self.member.assignor
+                    && assignor(self.members(), place.settings) != group.assignor(place.settings)
         });
         let stale = group.metadata_check.is_due(place.image, place.now);
         let mut regexes = Cow::Borrowed(&group.regexes);
@@ -71,7 +73,7 @@ impl Draft<'_> {
             self.members().for_each(|m| drop(subscriptions.of(m)));
             let hash = subscriptions.hash();
             if resubscribed || hash != group.hash {
-                epoch = epoch.saturating_add(1);
+                epoch = next_group_epoch(epoch);
                 self.step.changes.push(Change::Epoch { epoch, hash });
             }
             let position =

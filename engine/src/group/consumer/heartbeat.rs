@@ -240,6 +240,7 @@ fn update(member: &mut Member, ask: &ConsumerHeartbeatRequest) {
     if ask.epoch == JOINS {
         member.names = ask.names.clone().unwrap_or_default();
         member.regex.clone_from(&ask.regex);
+        member.assignor.clone_from(&ask.assignor);
     }
     // An empty pattern ends the subscription by pattern.
     member.regex = member.regex.take().filter(|r| !r.is_empty());

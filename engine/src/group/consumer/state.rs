@@ -55,7 +55,7 @@ impl ConsumerGroup {
                 client_host: m.client_host.clone(),
                 names: m.names.clone(),
                 regex: m.regex.clone(),
-                assigned: holding.assigned.clone(),
+                assigned: holding.held().copied().collect(),
                 target: self.targets.get(&m.id).cloned().unwrap_or_default(),
                 is_classic: m.classic.is_some(),
             }

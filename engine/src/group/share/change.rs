@@ -11,7 +11,7 @@ use wire::stored::share_group::{
 use wire::{DecodeError, Reader};
 
 use crate::group::consumer::{PartitionSet, by_topic, of_topics};
-use crate::group::managed::Record;
+use crate::group::managed::{INITIAL_EPOCH, Record};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ShareMember {
@@ -42,8 +42,9 @@ pub(crate) enum Change {
 
 impl Change {
     /// Creates a group without members.
-    pub(crate) fn create_group() -> Change {
-        Change::Epoch(Some(EpochValue::default()))
+    pub(crate) fn create_group() -> Vec<Change> {
+        let epoch = EpochValue { epoch: INITIAL_EPOCH, metadata_hash: 0 };
+        vec![Change::Epoch(Some(epoch)), Change::TargetEpoch(Some(INITIAL_EPOCH))]
     }
 
     pub(super) fn remove_member(id: &str) -> [Change; 3] {

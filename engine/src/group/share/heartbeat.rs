@@ -9,7 +9,7 @@ use super::change::{Change, ShareAssignment, ShareMember};
 use super::messages::ShareHeartbeatRequest;
 use super::state::ShareGroup;
 use crate::group::consumer::{PartitionSet, hash_topics};
-use crate::group::managed::{MetadataCheck, Step, StepContext, check_ids};
+use crate::group::managed::{MetadataCheck, Step, StepContext, check_ids, next_group_epoch};
 use crate::group::response::{ConsumerHeartbeatResponse, GroupError, GroupRejection, GroupResponse};
 use crate::metadata::Image;
 
@@ -143,7 +143,7 @@ impl ShareGroup {
     fn next_epoch<'a>(&self, members: impl Iterator<Item = &'a ShareMember>, image: &Image) -> EpochValue {
         let topics = members.flat_map(|member| &member.topics).filter_map(|name| Some(image.topic(name)?.id));
         let metadata_hash = hash_topics(image, &topics.collect(), false) as i64;
-        EpochValue { epoch: self.epoch.saturating_add(1), metadata_hash }
+        EpochValue { epoch: next_group_epoch(self.epoch), metadata_hash }
     }
 
     /// Computes the target assignment of `epoch`, and returns this member's part.

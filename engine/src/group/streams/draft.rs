@@ -17,12 +17,9 @@ use super::task::{self, TaskId, TaskReplica, TaskSet};
 use super::topology::Topology;
 use super::validate::invalid;
 use crate::config::StreamsGroupConfig;
-use crate::group::managed::{MetadataCheck, Step, StepContext};
+use crate::group::managed::{INITIAL_EPOCH, MetadataCheck, Step, StepContext, next_group_epoch};
 use crate::group::reconcile::{ReportedOwnership, Target, next};
 use crate::group::response::{GroupRejection, GroupResponse};
-
-/// The epoch of a new group's empty assignment. Members need a positive epoch while their assignment is delayed.
-const INITIAL_EPOCH: i32 = 1;
 
 /// How often members report their changelog offsets. This is Kafka's default.
 const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
@@ -167,7 +164,7 @@ impl<'a> HeartbeatDraft<'a> {
         let needs_repair = self.group.layout.is_none() && self.group.has_incomplete_target(&self.layout);
         let mut epoch = self.group.epoch;
         if !is_same_member || needs_repair || inputs != self.group.inputs || epoch < INITIAL_EPOCH {
-            epoch = epoch.max(INITIAL_EPOCH).saturating_add(1);
+            epoch = next_group_epoch(epoch);
             self.step.changes.push(Change::Epoch(Some((epoch, inputs.clone()))));
         }
         let mut target_epoch = self.group.target_epoch.max(INITIAL_EPOCH);

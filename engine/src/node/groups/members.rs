@@ -34,8 +34,7 @@ impl<R: Runtime> Groups<R> {
 }
 
 fn members_of(coordinator: &Coordinator, name: &str) -> Vec<GroupMember> {
-    if let Some(group) = coordinator.describe_consumer(name).or_else(|| coordinator.describe_share(name).ok())
-    {
+    if let Ok(group) = coordinator.describe_consumer(name).or_else(|_| coordinator.describe_share(name)) {
         return group.members.into_iter().map(consumer_member).collect();
     }
     if let Ok((group, _)) = coordinator.describe_streams(name) {

@@ -43,6 +43,10 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             groups.push(failed(code, None));
             continue;
         }
+        if name.is_empty() {
+            groups.push(failed(ErrorCode::InvalidGroupId, None));
+            continue;
+        }
         if budget.is_full() {
             groups.push(failed(ErrorCode::CoordinatorNotAvailable, None));
             continue;
@@ -50,7 +54,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         let mut group = match group::inspect_coordinator(call.core, name, Coordinator::describe_consumer)
             .await
         {
-            Ok(Some(described)) => {
+            Ok(Ok(described)) => {
                 budget.bytes += described.bytes();
                 let group = to_wire(described, &call.core.catalog());
                 let denied = group
@@ -67,10 +71,7 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
                     None => group,
                 }
             }
-            Ok(None) => {
-                let text = format!("Group {name} is not a consumer group.");
-                failed(ErrorCode::GroupIdNotFound, Some(Cow::Owned(text)))
-            }
+            Ok(Err(rejection)) => failed(ErrorCode::GroupIdNotFound, Some(rejection.text.into())),
             Err(code) => failed(code, None),
         };
         if !group.error_code.is_err() {

@@ -7,28 +7,33 @@ use wire::offset_delete::{PartitionResult, Request, Response, TopicResult};
 
 use super::call::{ApiCall, RequestError};
 use super::group;
-use crate::controller::TOPIC_NAME_BYTES_MAX;
+use crate::base::PartitionKey;
 use crate::group::{GroupRequest, GroupResponse};
 use crate::io::Runtime;
-use crate::metadata::{Operation, ResourceType};
+use crate::metadata::Operation;
 use crate::node::errors;
 
 pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
     let request: Request<'_> = call.decode()?;
     RequestError::check_item_counts(request.topics.iter().map(|t| t.partitions.len()))?;
-    let permit = call.permit();
-    let partitions: Vec<(String, i32)> = request
-        .topics
-        .iter()
-        .filter(|topic| permit.topic(Operation::Read, topic.name).is_ok())
-        .flat_map(|t| {
-            // An overlong name cannot have committed offsets, so avoid copying it for each partition.
-            let name = Some(t.name).filter(|n| n.len() <= TOPIC_NAME_BYTES_MAX).unwrap_or_default();
-            t.partitions.iter().map(move |p| (name.to_owned(), p.partition_index))
-        })
-        .collect();
+    let (permit, catalog) = (call.permit(), call.core.catalog());
+    let (mut partitions, mut early_errors) = (Vec::new(), Vec::new());
+    for topic in &request.topics {
+        let id = group::readable_topic(topic.name, &permit, catalog.image());
+        for index in topic.partitions.iter().map(|partition| partition.partition_index) {
+            let found = id.and_then(|topic| {
+                catalog
+                    .image()
+                    .partition(PartitionKey { topic, index })
+                    .ok_or(ErrorCode::UnknownTopicOrPartition)
+            });
+            partitions.extend(found.is_ok().then(|| (topic.name.to_owned(), index)));
+            early_errors.push(found.err());
+        }
+    }
     let command = GroupRequest::DeleteOffsets { group: request.group_id.to_owned(), partitions };
     let outcome = match permit.group(Operation::Delete, request.group_id) {
+        Ok(()) if request.group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
         Ok(()) => group::call_coordinator(call.core, request.group_id, command).await,
         Err(code) => Err(code),
     };
@@ -44,19 +49,14 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
                 "deleted offsets of a group",
                 results.iter().any(Result::is_ok).then_some(request.group_id),
             );
-            let mut codes = results.into_iter().map(errors::from_group_result);
+            let codes = results.into_iter().map(errors::from_group_result).collect();
+            let mut next_code = group::merge_error_codes(early_errors, codes);
             let topics = request.topics.iter().map(|t| TopicResult {
                 name: Cow::Borrowed(t.name),
                 partitions: t
                     .partitions
                     .iter()
-                    .map(|p| PartitionResult {
-                        partition_index: p.partition_index,
-                        error_code: match permit.allows(Operation::Read, ResourceType::Topic, t.name) {
-                            true => codes.next().unwrap_or(ErrorCode::UnknownServerError),
-                            false => ErrorCode::TopicAuthorizationFailed,
-                        },
-                    })
+                    .map(|p| PartitionResult { partition_index: p.partition_index, error_code: next_code() })
                     .collect(),
             });
             Response { topics: topics.collect(), ..Response::default() }

@@ -110,6 +110,7 @@ async fn start<R: Runtime>(call: &mut ApiCall<'_, R>, request: &Request<'_>) -> 
     let (mut fetch, mut partitions) = (fetch_limits(call, request), ResponsePartitions::new());
     let is_fetching = request.share_session_epoch != FINAL_EPOCH
         && request.max_records > 0
+        && request.max_bytes > 0
         && !call.session.throttle.withholds_records(call.core);
     for target in targets.into_iter().filter(|_| is_fetching) {
         match resolver.core_of(target.key) {

@@ -133,7 +133,9 @@ async fn commit<R: Runtime>(
     match group::call_coordinator(call.core, request.group_id, GroupRequest::Commit(command)).await {
         Ok(GroupResponse::Commit(results)) => {
             let code = |result| match errors::from_group_result(result) {
-                ErrorCode::StaleMemberEpoch if version < VERSION_WITH_IDS => ErrorCode::IllegalGeneration,
+                ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound if version < VERSION_WITH_IDS => {
+                    ErrorCode::IllegalGeneration
+                }
                 code => code,
             };
             results.into_iter().map(code).collect()

@@ -30,15 +30,15 @@ fn a_commit_may_name_any_epoch_since_the_partition_was_assigned() {
     world.beat(&mut one);
     world.beat(&mut two);
     world.beat(&mut one);
-    assert_eq!(accepted_epochs(&mut world, "one"), [1, 2]);
-    assert_eq!(accepted_epochs(&mut world, "two"), [2], "it never owned the partition");
+    assert_eq!(accepted_epochs(&mut world, "one"), [2, 3]);
+    assert_eq!(accepted_epochs(&mut world, "two"), [3], "it never owned the partition");
 
     subscribe(&mut world, &mut one, "payments");
     let mut world = world.restart(settings());
     world.topics(TOPICS);
-    assert_eq!(accepted_epochs(&mut world, "one"), [1, 2], "pending revocation, after a restart");
+    assert_eq!(accepted_epochs(&mut world, "one"), [2, 3], "pending revocation, after a restart");
     world.beat(&mut one);
-    assert_eq!(accepted_epochs(&mut world, "one"), [3], "revoked");
+    assert_eq!(accepted_epochs(&mut world, "one"), [4], "revoked");
     subscribe(&mut world, &mut one, "orders");
-    assert_eq!(accepted_epochs(&mut world, "one"), [4], "assigned again");
+    assert_eq!(accepted_epochs(&mut world, "one"), [5], "assigned again");
 }

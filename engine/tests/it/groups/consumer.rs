@@ -39,7 +39,7 @@ fn the_first_member_gets_everything_and_the_group_is_stable() {
     let mut world = world(&[("orders", 6)]);
     let mut one = Mate::new("one", &["orders"]);
     let answer = world.beat(&mut one);
-    assert_eq!((answer.epoch, answer.interval), (1, Duration::from_secs(5)));
+    assert_eq!((answer.epoch, answer.interval), (2, Duration::from_secs(5)));
     assert_eq!(one.owned, keys("orders", 0..6));
     assert_eq!((world.group_state(), world.group_type()), (Some("Stable"), Some("consumer")));
 }
@@ -50,19 +50,21 @@ fn a_partition_is_granted_only_when_its_owner_says_that_it_gave_it_up() {
     let (mut one, mut two) = (Mate::new("one", &["orders"]), Mate::new("two", &["orders"]));
     world.beat(&mut one);
     world.beat(&mut two);
-    assert_eq!((two.epoch, two.owned.len()), (2, 0), "in the epoch, but nothing is free");
+    assert_eq!((two.epoch, two.owned.len()), (3, 0), "in the epoch, but nothing is free");
     let ask = one.asks();
     let told = world.beat_as(ask.clone()).expect("alive");
-    assert_eq!(told.epoch, 1, "it keeps its epoch until it has given up");
+    assert_eq!(told.epoch, 2, "it keeps its epoch until it has given up");
     let kept = told.assignment.clone().expect("it is to give something up");
     assert_eq!(kept.len(), 3);
+    let described = world.coordinator.describe_consumer(GROUP).expect("a group");
+    assert_eq!(described.members[0].assigned.len(), 6, "partitions are listed until they are revoked");
     assert_eq!(world.group_state(), Some("Reconciling"));
     // It calls without having given up; the other gets nothing for that.
     assert_eq!(world.beat_as(ask).expect("alive").assignment, None);
     world.beat(&mut two);
     assert!(two.owned.is_empty());
     one.takes(&told);
-    assert_eq!(world.beat(&mut one).epoch, 2);
+    assert_eq!(world.beat(&mut one).epoch, 3);
     world.beat(&mut two);
     assert_eq!(sizes(&[one.clone(), two.clone()]), [3, 3]);
     nothing_twice(&[one, two]);
@@ -144,7 +146,7 @@ fn what_a_member_is_told_is_durable_before() {
     assert!(world.waits(id));
     assert_eq!(world.group_type(), Some("classic"), "nothing is changed before it is durable");
     world.let_go(Ok(()));
-    assert_eq!(world.told(id).expect("joined").epoch, 1);
+    assert_eq!(world.told(id).expect("joined").epoch, 2);
 }
 
 #[test]
@@ -156,7 +158,7 @@ fn a_step_that_could_not_be_made_durable_changes_nothing() {
     world.let_go(Err(GroupError::NotCoordinator));
     assert_eq!(world.told(id), Err(GroupError::NotCoordinator));
     assert_eq!(world.group_state(), None);
-    assert_eq!(world.beat(&mut one).epoch, 1);
+    assert_eq!(world.beat(&mut one).epoch, 2);
 }
 
 #[test]
@@ -168,7 +170,7 @@ fn who_calls_while_a_step_is_made_durable_is_answered_after_it_in_order() {
     assert!(ids.iter().all(|id| world.waits(*id)));
     world.let_go(Ok(()));
     let epochs: Vec<i32> = ids.iter().map(|id| world.told(*id).expect("joined").epoch).collect();
-    assert_eq!(epochs, [1, 2, 2]);
+    assert_eq!(epochs, [2, 3, 3]);
 }
 
 #[test]
@@ -185,7 +187,7 @@ fn a_restart_loses_nothing() {
     crew.push(third);
     world.settle(&mut crew);
     assert_eq!(sizes(&crew), [2, 2, 2]);
-    assert_eq!(crew[0].epoch, 3, "the restart itself moved nothing");
+    assert_eq!(crew[0].epoch, 4, "the restart itself moved nothing");
 }
 
 #[test]
@@ -211,7 +213,7 @@ fn a_paused_broker_expires_no_member_of_the_new_protocol() {
     world.now += CONSUMER_SESSION * 3;
     world.look();
     world.beat(&mut one);
-    assert_eq!(one.epoch, 1);
+    assert_eq!(one.epoch, 2);
 }
 
 #[test]
@@ -252,7 +254,7 @@ fn an_epoch_ahead_or_behind_is_fenced() {
     let mut ask = crew[0].asks();
     ask.epoch = 99;
     assert_eq!(world.beat_as(ask.clone()), Err(GroupError::FencedMemberEpoch));
-    ask.epoch = 1;
+    ask.epoch = 2;
     ask.owned = Some(keys("orders", 0..2));
     assert_eq!(world.beat_as(ask), Err(GroupError::FencedMemberEpoch), "it owns more than it has");
 }
@@ -265,7 +267,7 @@ fn a_member_that_missed_an_answer_goes_on_from_the_epoch_before() {
     let mut ask = crew[0].asks();
     ask.epoch -= 1;
     let answer = world.beat_as(ask).expect("the epoch before, owning what it has");
-    assert_eq!((answer.epoch, answer.assignment), (2, Some(crew[0].owned.clone())));
+    assert_eq!((answer.epoch, answer.assignment), (3, Some(crew[0].owned.clone())));
 }
 
 #[test]
@@ -278,7 +280,7 @@ fn a_fenced_member_joins_again_under_its_id_and_gets_its_part_back() {
     crew[0].owned.clear();
     world.beat(&mut crew[0]);
     assert_eq!(crew[0].owned, before);
-    assert_eq!(crew[0].epoch, 2, "nobody else has to move");
+    assert_eq!(crew[0].epoch, 3, "nobody else has to move");
 }
 
 #[test]
@@ -339,11 +341,11 @@ fn more_partitions_and_new_topics_move_the_group() {
     world.pass(Duration::from_secs(2));
     world.topics(&[("orders", 3), ("other", 4)]);
     world.beat(&mut one);
-    assert_eq!((one.epoch, one.owned.clone()), (2, keys("orders", 0..3)));
+    assert_eq!((one.epoch, one.owned.clone()), (3, keys("orders", 0..3)));
     world.pass(Duration::from_secs(2));
     world.topics(&[("orders", 3), ("payments", 1), ("other", 4)]);
     world.beat(&mut one);
-    assert_eq!((one.epoch, one.owned.len()), (3, 4));
+    assert_eq!((one.epoch, one.owned.len()), (4, 4));
 }
 
 #[test]
@@ -355,7 +357,7 @@ fn a_topic_that_nobody_wants_moves_no_group() {
     world.topics(&[("orders", 2), ("other", 9)]);
     let written = world.log.len();
     world.beat(&mut one);
-    assert_eq!((one.epoch, world.log.len()), (1, written));
+    assert_eq!((one.epoch, world.log.len()), (2, written));
 }
 
 #[test]
@@ -367,7 +369,7 @@ fn a_deleted_topic_is_taken_back() {
     world.topics(&[("orders", 2)]);
     world.beat(&mut one);
     assert_eq!(one.owned, keys("orders", 0..2));
-    assert_eq!(world.beat(&mut one).epoch, 2);
+    assert_eq!(world.beat(&mut one).epoch, 3);
 }
 
 #[test]
@@ -409,9 +411,9 @@ fn a_fetch_of_offsets_by_a_member_needs_its_epoch_too() {
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
     let may = |member, epoch| world.coordinator.may_fetch(GROUP, member, epoch);
-    assert_eq!(may(Some("one"), 1), Ok(()));
-    assert_eq!(may(Some("one"), 2), Err(GroupError::StaleMemberEpoch));
-    assert_eq!(may(Some("two"), 1), Err(GroupError::UnknownMemberId));
+    assert_eq!(may(Some("one"), 2), Ok(()));
+    assert_eq!(may(Some("one"), 3), Err(GroupError::StaleMemberEpoch));
+    assert_eq!(may(Some("two"), 2), Err(GroupError::UnknownMemberId));
     assert_eq!(may(None, -1), Ok(()), "an admin looks");
     assert_eq!(world.coordinator.may_fetch("another", Some("one"), 1), Ok(()), "there is nothing to see");
 }
@@ -445,7 +447,7 @@ fn somebody_who_joins_while_the_group_is_deleted_is_in_a_new_one() {
     world.ask(GroupRequest::Delete { group: GROUP.to_owned() });
     let id = world.send(Mate::new("two", &["orders"]).asks());
     world.let_go(Ok(()));
-    assert_eq!(world.told(id).expect("joined").epoch, 1);
+    assert_eq!(world.told(id).expect("joined").epoch, 2);
 }
 
 #[test]
@@ -520,7 +522,7 @@ fn partitions_of_topics_that_nobody_knows_change_nothing() {
     let strange: BTreeSet<PartitionKey> = keys("nowhere", -5..5);
     let ask = ConsumerHeartbeatRequest { owned: Some(strange), ..one.asks() };
     let answer = world.beat_as(ask).expect("alive");
-    assert_eq!((answer.epoch, answer.assignment), (1, None));
+    assert_eq!((answer.epoch, answer.assignment), (2, None));
 }
 
 #[test]
@@ -540,14 +542,14 @@ fn a_member_that_is_to_give_up_more_has_its_whole_time_for_that_too() {
     world.beat(&mut others[1]);
     one.takes(&told);
     let told = world.beat_as(one.asks()).expect("it gave them up");
-    assert_eq!((told.epoch, told.assignment.as_ref().map(BTreeSet::len)), (1, Some(2)), "one more");
+    assert_eq!((told.epoch, told.assignment.as_ref().map(BTreeSet::len)), (2, Some(2)), "one more");
     for _ in 0..2 {
         world.pass(REBALANCE / 6);
         world.beat_as(one.asks()).expect("it has time again");
         others.iter_mut().for_each(|mate| drop(world.beat(mate)));
     }
     one.takes(&told);
-    assert_eq!(world.beat(&mut one).epoch, 3);
+    assert_eq!(world.beat(&mut one).epoch, 4);
 }
 
 #[test]

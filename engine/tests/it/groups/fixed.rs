@@ -92,7 +92,7 @@ fn an_instance_that_nobody_has_and_one_of_somebody_else_are_told_apart() {
     assert_eq!(world.beat_as(ask), Err(GroupError::FencedInstanceId));
     let mut ask = one.asks();
     ask.instance = None;
-    assert_eq!(world.beat_as(ask).expect("it may leave its instance out").epoch, 1);
+    assert_eq!(world.beat_as(ask).expect("it may leave its instance out").epoch, 2);
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn patterns_are_remembered_over_a_restart() {
     let mut world = world.restart(settings());
     world.topics(&[("shop-a", 2)]);
     let written = world.log.len();
-    assert_eq!(world.beat(&mut one).epoch, 1);
+    assert_eq!(world.beat(&mut one).epoch, 2);
     assert_eq!(world.log.len(), written, "nothing was new");
 }
 
@@ -293,4 +293,21 @@ fn very_many_topics_that_come_at_once_are_taken_in_when_all_are_looked_at() {
     world.pass(Duration::from_secs(3));
     world.beat(&mut one);
     assert_eq!(one.owned.len(), 12_001);
+}
+
+#[test]
+fn static_members_change_the_assignor_by_restarting() {
+    let mut world = world(&[("orders", 3), ("payments", 3)]);
+    let mut members = ["a", "b"].map(|id| Mate::fixed(id, id, &["orders", "payments"]));
+    world.settle(&mut members);
+    for (assignor, expected) in [(Some("range"), [4, 2]), (None, [3, 3])] {
+        for member in &mut members {
+            world.beat_as(member.goes(-2)).expect("the member leaves");
+            member.ask.member.push('+');
+            (member.epoch, member.ask.assignor) = (0, assignor.map(str::to_owned));
+            world.beat(member);
+        }
+        world.settle(&mut members);
+        assert_eq!(members.each_ref().map(|member| member.owned.len()), expected);
+    }
 }

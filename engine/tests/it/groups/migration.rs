@@ -376,3 +376,13 @@ fn a_group_whose_assignor_says_something_of_its_own_is_not_upgraded() {
     );
     assert_eq!(world.heartbeat(&joined), Ok(()));
 }
+
+#[test]
+fn without_migration_a_classic_member_can_join_only_an_empty_consumer_group() {
+    let (mut world, mut member) = (world_with(false, false), Mate::new("new", &["orders"]));
+    world.beat(&mut member);
+    let id = join_old(&mut world, 1);
+    assert_eq!(world.join_error(id).0, GroupError::InconsistentGroupProtocol);
+    world.beat_as(member.goes(-1)).expect("the member leaves");
+    classic(&mut world);
+}

@@ -276,7 +276,7 @@ fn an_outsider_commits_only_while_nobody_is_in() {
     let elsewhere =
         MemberRef { group: "nobody".to_owned(), generation: 1, member: "m".to_owned(), instance: None };
     let id = world.commit(elsewhere, 1);
-    assert_eq!(world.committed(id), Err(GroupError::IllegalGeneration));
+    assert_eq!(world.committed(id), Err(GroupError::GroupIdNotFound));
     assert_eq!(world.offset(), Some(7));
 }
 

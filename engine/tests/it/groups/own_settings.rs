@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use engine::config::{AlterOp, BrokerSettings, Source, group_overrides};
 use engine::group::GroupError;
 use engine::metadata::{MetadataRecord, Position};
 
@@ -34,7 +35,7 @@ fn members_may_be_silent_for_as_long_as_their_group_says() {
     crew.iter_mut().for_each(|mate| drop(world.beat(mate)));
     world.pass(Duration::from_secs(50));
     let told = crew.map(|mate| world.beat_as(mate.asks()).map(|answer| answer.epoch));
-    assert_eq!(told, [Ok(1), Err(GroupError::UnknownMemberId)]);
+    assert_eq!(told, [Ok(2), Err(GroupError::UnknownMemberId)]);
 }
 
 #[test]
@@ -63,4 +64,22 @@ fn what_a_group_has_keeps_to_bounds_that_became_narrower() {
     );
     assert_eq!(world.beat(&mut of_group("busy")).interval, Duration::from_secs(8));
     assert_eq!(world.beat(&mut of_group("odd")).interval, Duration::from_secs(5));
+}
+
+#[test]
+fn the_synonyms_of_a_group_setting_end_with_its_default() {
+    let settings = group_overrides::describe(&Default::default(), &BrokerSettings::default());
+    for setting in settings.iter().filter(|setting| setting.value.is_some()) {
+        let last = setting.synonyms.last().map(|synonym| (synonym.source, &synonym.value));
+        assert_eq!(last, Some((Source::Default, &setting.value)), "{}", setting.name);
+    }
+}
+
+#[test]
+fn a_rack_aware_tag_must_not_be_empty() {
+    let is_accepted = |tags: &str| {
+        let change = ("streams.rack.aware.assignment.tags".to_owned(), AlterOp::Set(tags.to_owned()));
+        group_overrides::alter(&Default::default(), &[change], &BrokerSettings::default()).is_ok()
+    };
+    assert_eq!(["", "zone,rack", "zone, ,rack", "zone,"].map(is_accepted), [true, true, false, false]);
 }

@@ -108,21 +108,21 @@ fn assignments_follow_members_and_partitions_and_idle_heartbeats_write_nothing()
     assert_eq!(beat(&mut world, "a", 0).unwrap().assignment, Some(keys("jobs", 0..2)));
     assert_eq!(beat(&mut world, "b", 0).unwrap().assignment, Some(keys("jobs", [1])));
     for _response_was_lost in 0..2 {
-        assert_eq!(beat(&mut world, "a", 1).unwrap().assignment, Some(keys("jobs", [0])));
+        assert_eq!(beat(&mut world, "a", 2).unwrap().assignment, Some(keys("jobs", [0])));
     }
-    assert_eq!(beat(&mut world, "a", 3), Err(GroupError::FencedMemberEpoch));
+    assert_eq!(beat(&mut world, "a", 4), Err(GroupError::FencedMemberEpoch));
 
     let mut world = restarted(world);
     let records = world.log.len();
     world.pass(Duration::from_secs(30));
-    assert_eq!(beat(&mut world, "a", 2).unwrap().assignment, None);
+    assert_eq!(beat(&mut world, "a", 3).unwrap().assignment, None);
     assert_eq!(world.log.len(), records);
 
     world.pass(Duration::from_secs(16));
-    assert_eq!(beat(&mut world, "b", 2), Err(GroupError::UnknownMemberId));
-    assert_eq!(beat(&mut world, "a", 2).unwrap().assignment, Some(keys("jobs", 0..2)));
+    assert_eq!(beat(&mut world, "b", 3), Err(GroupError::UnknownMemberId));
+    assert_eq!(beat(&mut world, "a", 3).unwrap().assignment, Some(keys("jobs", 0..2)));
     world.topics(&[("jobs", 3)]);
-    assert_eq!(beat(&mut world, "a", 3).unwrap().assignment, Some(keys("jobs", 0..3)));
+    assert_eq!(beat(&mut world, "a", 4).unwrap().assignment, Some(keys("jobs", 0..3)));
 }
 
 #[test]

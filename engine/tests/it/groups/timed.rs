@@ -136,7 +136,7 @@ fn a_group_that_nobody_came_to_with_the_id_given_is_empty() {
     let mut one = Mate::new("one", &["orders"]);
     world.beat(&mut one);
     world.pass(SESSION + Duration::from_secs(1));
-    assert_eq!(world.beat(&mut one).epoch, 1, "the id's end is nobody else's");
+    assert_eq!(world.beat(&mut one).epoch, 2, "the id's end is nobody else's");
 }
 
 #[test]

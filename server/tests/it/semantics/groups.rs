@@ -235,21 +235,23 @@ fn groups_and_offsets_in_use_are_not_deleted() {
         let body = client.call(2, &delete_groups::Request { groups_names: vec![group] });
         delete_groups::Response::decode(2, &mut Reader::new(&body)).unwrap().results[0].error_code
     };
-    let delete_offset = |client: &mut Client, group_id| {
+    let delete_offset = |client: &mut Client, group_id, partition_index| {
         let topic = offset_delete::Topic {
             name: "t",
-            partitions: vec![offset_delete::Partition { partition_index: 0 }],
+            partitions: vec![offset_delete::Partition { partition_index }],
         };
         let body = client.call(0, &offset_delete::Request { group_id, topics: vec![topic] });
         let answer = offset_delete::Response::decode(0, &mut Reader::new(&body)).unwrap();
         answer.topics.first().map_or(answer.error_code, |t| t.partitions[0].error_code)
     };
     assert_eq!(delete(&mut client, "g"), ErrorCode::NonEmptyGroup);
-    assert_eq!(delete_offset(&mut client, "g"), ErrorCode::GroupSubscribedToTopic);
+    assert_eq!(delete_offset(&mut client, "g", 0), ErrorCode::GroupSubscribedToTopic);
+    assert_eq!(delete_offset(&mut client, "g", 1), ErrorCode::UnknownTopicOrPartition);
+    assert_eq!(delete_offset(&mut client, "", 0), ErrorCode::InvalidGroupId);
     assert_eq!(delete(&mut client, "absent"), ErrorCode::GroupIdNotFound);
-    assert_eq!(delete_offset(&mut client, "absent"), ErrorCode::GroupIdNotFound);
+    assert_eq!(delete_offset(&mut client, "absent", 0), ErrorCode::GroupIdNotFound);
     assert_eq!(who.leave(&mut client), ErrorCode::None);
-    assert_eq!(delete_offset(&mut client, "g"), ErrorCode::None);
+    assert_eq!(delete_offset(&mut client, "g", 0), ErrorCode::None);
     assert_eq!(committed(&mut client, "g").1, -1);
     assert_eq!(Who::new("g").commit(&mut client, 9, None), ErrorCode::None);
     assert_eq!(delete(&mut client, "g"), ErrorCode::None);

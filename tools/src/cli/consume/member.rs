@@ -205,7 +205,7 @@ impl Member {
         match code {
             ErrorCode::None => Ok(true),
             ErrorCode::RebalanceInProgress => Ok(false),
-            ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => {
+            ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::GroupIdNotFound => {
                 self.identity.member_id.clear();
                 Ok(false)
             }
