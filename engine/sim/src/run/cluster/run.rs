@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use engine::metadata::{Image, PartitionState};
 
-use super::admin::{LOSSY, create_first, create_internal, create_late, set_flush_messages};
+use super::admin::{
+    LOSSY, check_creation_without, create_first, create_internal, create_late, set_flush_messages,
+};
 use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
 use super::invariants::{check_rest, check_shown, note_losses};
@@ -140,6 +142,7 @@ impl Run<'_> {
             self.brokers.trace(|| format!("all is healed, but machine {absent} is down"));
             self.machines.stop(absent, Shutdown::Kill);
             self.come_to_rest(Some(absent))?;
+            self.call(async move |brokers, random| check_creation_without(brokers, absent, random).await)?;
             self.machines.start_after(absent, 0);
         }
         self.brokers.trace(|| "all is healed".to_owned());
@@ -151,6 +154,10 @@ impl Run<'_> {
         }
         if plan.has(Feature::Durability) && plan.has(Feature::Outages) {
             self.make_durable_and_cut_power()?;
+            self.come_to_rest(None)?;
+        }
+        if let Some(broker) = plan.unmounted {
+            self.start_unmounted(broker)?;
             self.come_to_rest(None)?;
         }
         self.verify()?;
@@ -221,6 +228,25 @@ impl Run<'_> {
         (0..self.brokers.count).for_each(|broker| self.machines.stop_exactly(broker, Shutdown::PowerLoss));
         self.heal();
         Ok(())
+    }
+
+    /// A broker runs on empty mount points while clients write, and then restarts with its disks.
+    fn start_unmounted(&mut self, broker: usize) -> CheckResult {
+        self.brokers.trace(|| format!("machine {broker} starts without its disks"));
+        self.machines.stop(broker, Shutdown::Clean);
+        self.machines.unmount(broker);
+        self.heal();
+        self.until("the broker did not start on an empty disk", |run| run.check_serving(broker..broker + 1))?;
+        self.workload.send_everywhere(LAST_BATCHES);
+        self.pass(Duration::from_secs(1))?;
+        self.brokers.trace(|| format!("machine {broker} restarts with its disks"));
+        self.machines.stop(broker, Shutdown::Kill);
+        self.machines.mount(broker);
+        self.heal();
+        self.until("the broker did not start on its own disk", |run| {
+            run.check_serving(broker..broker + 1)?;
+            run.check_voters()
+        })
     }
 
     /// The broker that joined loses its disk, and gets an empty one.
