@@ -81,7 +81,7 @@ pub(super) struct ReportedOwnership<'a, K> {
     pub(super) owned: Option<&'a BTreeSet<K>>,
     /// The units that it was assigned and has never reported.
     pub(super) unclaimed: &'a BTreeSet<K>,
-    /// It cannot take units before the response, because it uses the classic protocol.
+    /// It cannot take units before the response, because it is joining or uses the classic protocol.
     pub(super) waits: bool,
 }
 

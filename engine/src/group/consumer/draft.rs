@@ -101,7 +101,9 @@ impl Draft<'_> {
         let target = Target { epoch: target_epoch, parts: &target };
         let nothing = PartitionSet::new();
         let unclaimed = group.unclaimed.get(&self.member.id).unwrap_or(&nothing);
-        let said = ReportedOwnership { owned, unclaimed, waits: self.member.classic.is_some() };
+        // A restarted static member has nothing to revoke, and could not confirm a revocation in epoch 0.
+        let waits = self.member.classic.is_some() || self.replaces.is_some();
+        let said = ReportedOwnership { owned, unclaimed, waits };
         let (holding, unclaimed) =
             next(&self.holding, &target, &said, |key| group.held.contains_key(key) && !is_own(key));
         if group.holdings.get(&self.member.id) != Some(&holding) {

@@ -305,7 +305,7 @@ fn static_members_change_the_assignor_by_restarting() {
             world.beat_as(member.goes(-2)).expect("the member leaves");
             member.ask.member.push('+');
             (member.epoch, member.ask.assignor) = (0, assignor.map(str::to_owned));
-            world.beat(member);
+            assert!(world.beat(member).epoch > 0, "a join must return a member epoch");
         }
         world.settle(&mut members);
         assert_eq!(members.each_ref().map(|member| member.owned.len()), expected);
