@@ -275,6 +275,10 @@ pub trait Disk: Clone + 'static {
     async fn open(&self, name: &FileName, how: Open) -> DiskResult<Self::File>;
     /// The file's length in bytes.
     async fn len(&self, file: &Self::File) -> DiskResult<u64>;
+    /// Whether `name` no longer exists, is shorter than `len`, or is another file than `open`. False if that is unknown.
+    async fn is_lost(&self, _name: &FileName, _open: Option<&Self::File>, _len: u64) -> bool {
+        false
+    }
     /// Gives the file blocks up to `len` bytes and makes it at least that long. The new bytes
     /// read as zero.
     async fn allocate(&self, file: &Self::File, len: u64) -> DiskResult<()>;
@@ -368,6 +372,17 @@ pub trait Disk: Clone + 'static {
     async fn sync_dir(&self, dir: &FileName) -> DiskResult<()>;
     /// The entries of a directory, sorted by name; empty if it does not exist.
     async fn list(&self, dir: &FileName) -> DiskResult<Vec<DirEntry>>;
+    /// The length of each file, or `None` if it does not exist.
+    async fn lengths(&self, files: Vec<FileName>) -> DiskResult<Vec<Option<u64>>> {
+        let mut lengths = Vec::with_capacity(files.len());
+        for name in &files {
+            lengths.push(match self.open(name, Open::Existing).await {
+                Err(error) if error.fault == DiskFault::NotFound => None,
+                file => Some(self.len(&file?).await?),
+            });
+        }
+        Ok(lengths)
+    }
 
     /// Replaces a small file atomically and durably: after a crash it holds the old bytes or the
     /// new, never a mixture.

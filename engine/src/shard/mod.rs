@@ -67,6 +67,7 @@
 //! | `env` | The environment that every component runs in: the disk, the settings, the signals and the counters |
 //! | `fetched` | Results and errors of partition reads |
 //! | `invariants` | Invariants of a shard that hold at every await point |
+//! | `journal_watch` | Saves the records of journal files that are deleted while the shard runs |
 //! | `open` | Opens a recovered shard and advances its clock |
 //! | `quiesce_error` | The error returned when quiescing a partition or journaling its state fails |
 //! | `replicated_batch` | Validates the offsets of batches from a leader, and fills the gaps that compaction left between them |
@@ -74,6 +75,7 @@
 //! | `stats` | Collects the counters and gauges of all components |
 //! | `tasks` | Starts a shard's background tasks |
 //! | `transfer` | Helpers for writing several buffers to consecutive file positions without allocating, and for yielding |
+//! | `inventory` | Records which files must exist, and checks a directory before recovery |
 //! | `recovery` | Rebuilds a shard from its checkpoints and journal at startup |
 
 mod api;
@@ -95,7 +97,9 @@ mod files;
 mod health;
 mod host;
 mod invariants;
+mod inventory;
 mod journal;
+mod journal_watch;
 mod open;
 mod quiesce;
 mod quiesce_error;
@@ -141,6 +145,9 @@ pub(crate) use host::file_copy::{CopyPhase, FileCopyError, FileLengths, FilesVer
 pub use host::hand_over::{PartitionHandover, QuiescedPartition};
 pub use host::hosting::WithdrawnReplica;
 pub use host::state::PartitionHost;
+pub use inventory::check::{check_directory, reset_inventory};
+pub use inventory::discrepancy::{DISCREPANCY_REMEDY, Discrepancy, DiscrepancyKind};
+pub use inventory::start_counter::{StaleStorage, StartCounter, StartCounters};
 pub use journal::frame_times::{FRAMES_KEPT, FrameTimes};
 pub use journal::state::Journal;
 pub use journal::ticket::{Offline, Ticket};

@@ -129,6 +129,18 @@ pub(crate) fn list(root: &Path, dir: &FileName) -> io::Result<Vec<DirEntry>> {
     Ok(found)
 }
 
+/// The length of each file that exists. Paths are resolved from `root`, so its depth adds no cost per file.
+pub(crate) fn lengths(root: &Path, files: &[FileName]) -> io::Result<Vec<Option<u64>>> {
+    let root = fs::File::open(root)?;
+    let length =
+        |name: &FileName| match rustix::fs::statat(&root, name.as_str(), rustix::fs::AtFlags::empty()) {
+            Ok(stat) => Ok(Some(stat.st_size as u64)),
+            Err(rustix::io::Errno::NOENT | rustix::io::Errno::NOTDIR) => Ok(None),
+            Err(error) => Err(error.into()),
+        };
+    files.iter().map(length).collect()
+}
+
 /// Whether a directory entry may be a component of a [`FileName`].
 fn is_ours(name: &str) -> bool {
     !name.starts_with('.')
@@ -149,6 +161,16 @@ pub(crate) fn replace(path: &Path, temporary: &Path, bytes: &[u8], beside: impl 
         return Err(e);
     }
     sync_dir(path.parent().unwrap_or(Path::new("/")))
+}
+
+/// See [`engine::io::Disk::is_lost`].
+pub(crate) fn is_lost(path: &Path, open: Option<OwnedFd>, len: u64) -> io::Result<bool> {
+    let found = match rustix::fs::stat(path) {
+        Err(Errno::NOENT) => return Ok(true),
+        found => found?,
+    };
+    let open = open.map_or(Ok(found), rustix::fs::fstat)?;
+    Ok((open.st_dev, open.st_ino) != (found.st_dev, found.st_ino) || found.st_size.unsigned_abs() < len)
 }
 
 /// What `read_small` found.

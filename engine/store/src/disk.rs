@@ -361,6 +361,12 @@ impl Disk for RingDisk {
         Ok(u64::try_from(stat.st_size).unwrap_or(0))
     }
 
+    async fn is_lost(&self, name: &FileName, open: Option<&File>, len: u64) -> bool {
+        let (path, open) = (self.path(name), open.and_then(|file| file.inner.fd().try_clone_to_owned().ok()));
+        self.run_blocking(DiskOp::List, name, move || blocking_fs::is_lost(&path, open, len)).await
+            == Ok(true)
+    }
+
     async fn allocate(&self, file: &File, len: u64) -> DiskResult<()> {
         self.allocate_from(file, 0, len).await
     }
@@ -545,6 +551,12 @@ impl Disk for RingDisk {
     async fn list(&self, dir: &FileName) -> DiskResult<Vec<DirEntry>> {
         let (root, name) = (self.inner.root.clone(), dir.clone());
         self.run_blocking(DiskOp::List, dir, move || blocking_fs::list(&root, &name)).await
+    }
+
+    async fn lengths(&self, files: Vec<FileName>) -> DiskResult<Vec<Option<u64>>> {
+        let Some(first) = files.first().cloned() else { return Ok(Vec::new()) };
+        let root = self.inner.root.clone();
+        self.run_blocking(DiskOp::List, &first, move || blocking_fs::lengths(&root, &files)).await
     }
 
     async fn replace(&self, name: &FileName, bytes: Vec<u8>) -> DiskResult<()> {

@@ -113,7 +113,7 @@ pub(super) async fn create(
     }
 }
 
-/// Creates a topic of which the broker that joins has a replica, as soon as it is there.
+/// Creates a topic of which the broker that joins has a replica, as soon as it is there. The other replicas may be down.
 pub(super) async fn create_late(brokers: &Brokers, name: &str, topic: Topic, mut random: Random) {
     const VERSION: i16 = 7;
     loop {
@@ -142,6 +142,33 @@ pub(super) async fn create_late(brokers: &Brokers, name: &str, topic: Topic, mut
     }
 }
 
+/// Checks that a topic can have a replica on every broker, although machine `absent` is down.
+pub(super) async fn check_creation_without(
+    brokers: &Brokers,
+    absent: usize,
+    random: &mut Random,
+) -> CheckResult {
+    const VERSION: i16 = 7;
+    let replication_factor = brokers.count as i16;
+    let topic = create_topics::Topic {
+        name: "everywhere",
+        num_partitions: 1,
+        replication_factor,
+        ..Default::default()
+    };
+    let request = create_topics::Request { topics: vec![topic], timeout_ms: 30_000, validate_only: true };
+    let body = brokers.request((absent + 1) % brokers.count, (VERSION, &request), random).await;
+    // The quorum may still be electing a controller.
+    let Some(body) = body else { return Ok(()) };
+    let response =
+        create_topics::Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
+    match response.topics.first().ok_or("the response lacks the topic")?.error_code {
+        ErrorCode::None => Ok(()),
+        code if code.is_retriable() => Ok(()),
+        code => Err(format!("CreateTopics failed with {code:?} while machine {absent} is down")),
+    }
+}
+
 /// Has the coordinators' topics created by looking up a coordinator of each kind.
 pub(super) async fn create_internal(brokers: &Brokers, partitions: &[Rc<Partition>], mut random: Random) {
     for partition in partitions {
@@ -152,6 +179,30 @@ pub(super) async fn create_internal(brokers: &Brokers, partitions: &[Rc<Partitio
         while transactor::coordinator(brokers, (key_type, "any"), &mut random).await.is_none() {
             brokers.world.sleep(LOOK_EVERY).await;
         }
+    }
+}
+
+/// Changes a group's settings in a cluster without faults.
+pub(super) async fn set_group_configs(
+    brokers: &Brokers,
+    group: &str,
+    values: &[(&str, String)],
+    random: &mut Random,
+) -> CheckResult {
+    const VERSION: i16 = 1;
+    let configs = values.iter().map(|(name, value)| alter::AlterableConfig {
+        name,
+        config_operation: alter::OPERATION_SET,
+        value: Some(value),
+    });
+    let resource_type = wire::describe_configs::RESOURCE_GROUP;
+    let resource = alter::Resource { resource_type, resource_name: group, configs: configs.collect() };
+    let request = alter::Request { resources: vec![resource], validate_only: false };
+    let body = brokers.request(0, (VERSION, &request), random).await.ok_or("altering the group timed out")?;
+    let response = alter::Response::decode(VERSION, &mut Reader::new(&body)).map_err(|e| e.to_string())?;
+    match response.responses.first() {
+        Some(result) if result.error_code == ErrorCode::None => Ok(()),
+        result => Err(format!("the settings of group {group} were refused: {result:?}")),
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::brokers::BROKERS;
 use super::features::{Feature, FeatureOverrides};
+use super::group_operations::{HEARTBEAT_MS, SESSION_MS};
 use super::members::MEMBERS;
 use super::transactor;
 use crate::network::NetFaults;
@@ -187,6 +188,8 @@ pub struct Plan {
     pub(super) joins_at: Option<usize>,
     /// In the end its disk is exchanged for an empty one.
     pub(super) exchange: Option<DiskReplacement>,
+    /// In the end this broker starts once before its disks are mounted.
+    pub(super) unmounted: Option<usize>,
     /// There is one more partition, which whoever is left may lead, and in the end its only replica in sync is gone.
     pub(super) ruin: Option<LastReplicaLoss>,
     /// The longest time that a transaction stays open after its last write, ms.
@@ -242,6 +245,7 @@ impl Plan {
             founders: if random.coin() { 1 } else { (first - 1) / 2 * 2 + 1 },
             absent: (has_quorum && random.coin()).then(|| random.index(brokers)),
             joins_at: None,
+            unmounted: None,
             exchange: [None, Some(DiskReplacement::Alone), Some(DiskReplacement::InTheDark)][random.index(3)]
                 .filter(|_| joins),
             ruin: has(Feature::UncleanElection)
@@ -257,6 +261,8 @@ impl Plan {
         };
         plan.ops = plan.draw_ops(random, brokers);
         plan.joins_at = joins.then(|| random.index(plan.ops.len()));
+        // The first broker may be the only voter.
+        plan.unmounted = (first > 1 && random.index(4) == 0).then(|| 1 + random.index(first - 1));
         plan
     }
 
@@ -282,6 +288,14 @@ impl Plan {
             ("group.streams.max.session.timeout.ms", LONGER_THAN_ANY_RUN_MS),
             ("group.streams.initial.rebalance.delay.ms", 500),
             ("group.streams.num.standby.replicas", 1),
+            ("group.initial.rebalance.delay.ms", 0),
+            ("group.min.session.timeout.ms", SESSION_MS),
+            ("group.consumer.min.session.timeout.ms", SESSION_MS),
+            ("group.consumer.min.heartbeat.interval.ms", HEARTBEAT_MS),
+            ("group.share.min.session.timeout.ms", SESSION_MS),
+            ("group.share.min.heartbeat.interval.ms", HEARTBEAT_MS),
+            ("group.streams.min.session.timeout.ms", SESSION_MS),
+            ("group.streams.min.heartbeat.interval.ms", HEARTBEAT_MS),
             // Releasing the default ballast would free more space than a run can use.
             ("ringlog.disk.ballast.bytes", 16 << 10),
         ];
