@@ -31,4 +31,7 @@ pub const COMMIT: &str = env!("RINGLOG_COMMIT");
 pub const BUILD: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("RINGLOG_COMMIT"), ")");
 
 pub use config::{Config, ConfigSources, InvalidConfig};
-pub use start::{PendingRecovery, RunningBroker, StartError, StoredDirs, leave_first_users, run, start};
+pub use start::{
+    PendingRecovery, RunningBroker, SalvageReport, StartError, StoredDirs, leave_first_users, run, salvage,
+    start,
+};

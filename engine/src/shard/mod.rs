@@ -77,6 +77,7 @@
 //! | `transfer` | Helpers for writing several buffers to consecutive file positions without allocating, and for yielding |
 //! | `inventory` | Records which files must exist, and checks a directory before recovery |
 //! | `recovery` | Rebuilds a shard from its checkpoints and journal at startup |
+//! | `salvage` | Rebuilds an incomplete log directory offline, from the files that remain |
 
 mod api;
 mod append;
@@ -109,6 +110,7 @@ mod recycler;
 mod replica_log;
 mod replicated_batch;
 mod retention;
+mod salvage;
 mod scrubber;
 mod segment_reader;
 mod settings;
@@ -169,6 +171,8 @@ pub use replica_log::replicate::ReplicaOffsets;
 pub use replica_log::state::ReplicaLog;
 pub use retention::delete_records::{DeleteRecords, DeleteRecordsError};
 pub use retention::state::Retention;
+pub use salvage::directory::{SalvageReplica, salvage_directory};
+pub use salvage::partition::SalvagedPartition;
 pub use scrubber::repair::RepairError;
 pub use scrubber::scrub::ScrubReport;
 pub use scrubber::state::{ScrubLimits, Scrubber};

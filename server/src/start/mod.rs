@@ -15,6 +15,7 @@
 //! | `io_backend` | Logs a fallback to a slower I/O backend |
 //! | `mailboxes` | The channels between cores |
 //! | `recover` | Rewrites the metadata of a stopped broker after its quorum is lost |
+//! | `salvage` | Rebuilds the log directories of a stopped broker that has lost files |
 //! | `serve` | The main task of each core |
 //! | `stage` | Coordinates the startup and shutdown phases across cores |
 //!
@@ -36,6 +37,7 @@ mod memory;
 mod node_file;
 mod ports;
 mod recover;
+mod salvage;
 mod serve;
 mod shards;
 mod stage;
@@ -55,6 +57,7 @@ pub use error::StartError;
 pub use first_users::leave_first_users;
 pub use log_dirs::StoredDirs;
 pub use recover::PendingRecovery;
+pub use salvage::{SalvageReport, salvage};
 
 use crate::admin::{self, AdminState};
 use crate::config::Config;

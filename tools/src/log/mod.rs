@@ -1,6 +1,6 @@
 //! `ringlog log`: offline tools for data directories.
 //!
-//! Only `seal` modifies the directory. The other commands open files read-only and decode them with the engine's own
+//! Only `seal` and `salvage` modify the directory. The other commands open files read-only and decode them with the engine's own
 //! parsers. They exit with 5 if they find corruption.
 //!
 //! | File | Purpose |
@@ -9,6 +9,7 @@
 //! | `verify` | Checks a data directory, or a Ringlog or Kafka partition directory |
 //! | `damage` | Lists the corruption that a stopped or running broker has recorded |
 //! | `seal` | Completes the segments after a crash, or after a shutdown that left a backlog |
+//! | `salvage` | Rebuilds a directory that has lost files |
 //! | `backlog` | Reads segments whose deferred ranges are still in journal files |
 //! | `files` | Lists directories and reads small files |
 //! | `batches`, `checkpoints`, `indexes`, `journals` | Readers for each file type |
@@ -23,6 +24,7 @@ mod files;
 mod indexes;
 mod journals;
 mod lines;
+mod salvage;
 mod seal;
 mod verify;
 
@@ -59,6 +61,8 @@ enum LogCommand {
     Damage(damage::DamageArgs),
     /// Copy all records from a stopped broker's journals to its segments, after a crash or with a backlog
     Seal(seal::SealArgs),
+    /// Accept the loss of missing or corrupt files, and rebuild a stopped broker's partitions from the records that remain
+    Salvage(salvage::SalvageArgs),
 }
 
 /// `ringlog log dump`
@@ -116,6 +120,12 @@ pub fn run_to(args: &LogArgs, to: impl Write) -> anyhow::Result<u64> {
             let damages = damage::damage(args, &mut out)?;
             out.finish()?;
             Ok(damages)
+        }
+        LogCommand::Salvage(args) => {
+            let mut out = LinePrinter::new(to, json);
+            salvage::salvage(args, &mut out)?;
+            out.finish()?;
+            Ok(0)
         }
         LogCommand::Seal(args) => {
             let cores = seal::seal(args)?;

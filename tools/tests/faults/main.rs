@@ -16,5 +16,6 @@ mod process;
 mod recompression;
 mod relaxed;
 mod rig;
+mod salvage;
 mod several_disks;
 mod stored_before;

@@ -30,7 +30,7 @@ pub(crate) struct JournaledChanges {
     /// The last frame of each lane, for every core that has been read.
     pub(super) reached: BTreeMap<CoreId, PerLane<u64>>,
     /// The cores whose journals have a gap or a corrupt frame.
-    pub(super) corrupt: BTreeSet<CoreId>,
+    pub(in crate::shard) corrupt: BTreeSet<CoreId>,
     /// Each partition's newest state entry, and the core that wrote it.
     pub(super) states: FxHashMap<PartitionKey, (CoreId, PartitionState)>,
     logs: FxHashMap<(PartitionKey, u32), JournaledLog>,
