@@ -1,6 +1,7 @@
 //! Changes to a simulated disk that bypass the broker: backups, rollbacks and file corruption.
 
 use std::ops::Range;
+use std::rc::Rc;
 
 use engine::io::{BLOCK, FileName};
 
@@ -11,6 +12,19 @@ use crate::world::World;
 /// All files of a disk at one instant, including writes that were not flushed yet.
 #[derive(Debug)]
 pub struct DiskSnapshot(Storage);
+
+impl DiskSnapshot {
+    /// The paths of all files, in order.
+    pub fn file_names(&self) -> impl Iterator<Item = &str> {
+        self.0.seen_files().map(|(name, _)| name)
+    }
+
+    /// The contents of a file, or `None` if there is no such file.
+    #[must_use]
+    pub fn content(&self, name: &str) -> Option<Vec<u8>> {
+        self.0.content(name)
+    }
+}
 
 /// A way to corrupt a file. The world's seed chooses the position among the file's non-zero bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,6 +58,26 @@ impl World {
         let mut restored = snapshot.0.flushed_copy();
         restored.counters = self.counters();
         self.volume.storage.replace(restored);
+    }
+
+    /// Replaces one file or directory with its version in a snapshot, or removes it if the snapshot lacks it.
+    ///
+    /// # Panics
+    /// If a file has taken the place of a parent directory.
+    pub fn restore_path(&self, snapshot: &DiskSnapshot, path: &str) {
+        self.remove_file(path);
+        let (mut storage, below) = (self.volume.storage.borrow_mut(), format!("{path}/"));
+        for (name, inode) in
+            snapshot.0.seen_files().filter(|(name, _)| *name == path || name.starts_with(&below))
+        {
+            let name = FileName::new(name.to_owned());
+            if let Some(parent) = name.parent() {
+                storage.make_dir(&parent).expect("the parent is a directory");
+            }
+            storage.put(&name, Rc::new(inode.borrow().flushed_copy().into())).expect("the parent exists");
+        }
+        let changes = storage.all_names();
+        storage.synced(&changes);
     }
 
     /// The paths of the files that `pick` accepts, in order.

@@ -17,6 +17,7 @@ mod identity;
 mod join;
 mod lanes;
 mod metadata_faults;
+mod mistakes;
 mod monitoring;
 mod placement;
 mod planted_bugs;
