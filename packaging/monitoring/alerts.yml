@@ -83,6 +83,13 @@ groups:
         annotations:
           summary: "Broker {{ $labels.instance }} has quarantined {{ $value }} corrupt log ranges"
           description: "See /damage on the admin endpoint for the offsets. The disk may be failing: replace it, and restore the data from a replica or a backup."
+      - alert: RinglogRecordsSetAside
+        expr: sum by (instance) (ringlog_set_aside_entries) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Broker {{ $labels.instance }} has set aside records that may exist nowhere else"
+          description: "Run ringlog log set-aside on its log directories. Export the records that you need with ringlog log dump, then delete the listed directories."
       - alert: RinglogClockHeld
         expr: max by (instance) (ringlog_clock_held) > 0
         for: 10m

@@ -52,6 +52,7 @@ pub async fn recover_each<D: Disk>(
     let (journals, moved) = engine::shard::prepare_recovery(
         &disks[0],
         &hosted,
+        &engine::shard::StrayFilter::default(),
         cores,
         |_| false,
         engine::shard::LossPolicy::Refuse,

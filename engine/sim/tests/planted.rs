@@ -66,7 +66,7 @@ fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
         | Bug::CompareEndsAlone
         | Bug::FollowOlderLeader => &[Divergence],
         Bug::JoinIsrEarly => &[Reassignment, Isolation],
-        Bug::ElectUnasked | Bug::ForgetUnclean | Bug::KeepShown => &[UncleanElection],
+        Bug::ElectUnasked | Bug::ForgetUnclean | Bug::KeepShown | Bug::TruncateLastCopy => &[UncleanElection],
         Bug::LoadUnsettled | Bug::CommitAlone => &[Groups, Crashes, Isolation],
         Bug::EndMoveTooSoon | Bug::KeepRemovedInSync | Bug::AddInSync | Bug::LeadRemoved | Bug::KeepMoved => {
             &[Reassignment]

@@ -141,6 +141,8 @@ bugs! {
     ForgetUnclean,
     /// What readers have seen keeps a log from being cut also after an unclean election.
     KeepShown,
+    /// A follower truncates acknowledged records without setting them aside.
+    TruncateLastCopy,
     /// A restarted replica leads without a comparison of logs, and followers ignore their stored high watermark.
     TrustRestartedReplica,
     /// A coordinator loads what a new leader shows already.

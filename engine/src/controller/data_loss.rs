@@ -2,8 +2,8 @@
 
 use super::eligible::exclude;
 use super::membership::next_state;
-use super::version::has_elr;
-use crate::base::{LeaderEpoch, NodeId, PartitionKey};
+use super::version::{has_elr, has_recovery_records};
+use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use crate::metadata::{Image, MetadataRecord};
 
 /// The leader of `epoch` resigns because `follower` has committed records that the leader lacks. The next election
@@ -38,12 +38,16 @@ pub fn accept_loss_record(image: &Image, key: PartitionKey, epoch: LeaderEpoch) 
     Some(MetadataRecord::PartitionChanged { key, state })
 }
 
-/// Moves the whole ELR to the last known ELR: its members have missed a DeleteRecords that `leader` is about to
-/// acknowledge.
+/// The record, if any, that must precede the confirmation of a DeleteRecords. It stores `log_start` for later leaders, and
+/// moves the ELR, which has missed the deletion, to the last known ELR.
 #[must_use]
-pub fn demote_elr_record(image: &Image, key: PartitionKey, leader: NodeId) -> Option<MetadataRecord> {
-    let old = image.partition(key).filter(|old| old.leader == Some(leader) && !old.elr.is_empty())?;
+pub fn deletion_record(image: &Image, key: PartitionKey, log_start: Offset) -> Option<MetadataRecord> {
+    let old = image.partition(key).filter(|old| old.replicas.len() > 1)?;
     let mut state = next_state(old, old.isr.clone(), old.leader);
     state.last_known_elr.append(&mut state.elr);
-    Some(MetadataRecord::PartitionChanged { key, state })
+    if has_recovery_records(image) {
+        state.log_start = log_start.max(old.log_start);
+    }
+    let is_changed = !old.elr.is_empty() || state.log_start > old.log_start;
+    is_changed.then_some(MetadataRecord::PartitionChanged { key, state })
 }

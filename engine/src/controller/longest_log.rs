@@ -8,6 +8,7 @@
 use std::cmp::Reverse;
 
 use super::eligible::demote;
+use super::last_copy::mark_doubtful;
 use super::maintenance::is_in_maintenance;
 use super::membership::{PARTITIONS_AT_ONCE, next_state};
 use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
@@ -138,7 +139,10 @@ pub fn elect_longest_log(
     let in_sync = complete.iter().filter(|(node, other)| {
         *node == leader || known.isr.contains(node) && other.is_writable && other.position() == log.position()
     });
-    let state = next_state(&known, in_sync.map(|(node, _)| *node).collect(), Some(leader));
+    let mut state = next_state(&known, in_sync.map(|(node, _)| *node).collect(), Some(leader));
+    if !is_certain {
+        mark_doubtful(image, &mut state);
+    }
     Some(MetadataRecord::PartitionChanged { key, state })
 }
 

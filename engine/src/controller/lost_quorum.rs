@@ -23,6 +23,12 @@ pub fn is_quorum_recovery(from: u64, to: u64) -> bool {
     to.saturating_sub(from) > ID_GAP / 2
 }
 
+/// Like [`is_quorum_recovery`], for two leader epochs of a partition.
+#[must_use]
+pub fn spans_quorum_recovery(from: LeaderEpoch, to: LeaderEpoch) -> bool {
+    i64::from(to.0) - i64::from(from.0) > EPOCH_GAP as i64 / 2
+}
+
 /// Why a data directory cannot recover its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecoveryRefused {

@@ -15,6 +15,7 @@
 //! | `elect`, `successors`, `longest_log`, `unclean` | partition leader elections |
 //! | `maintenance` | brokers that avoid leadership |
 //! | `data_loss`, `quarantine`, `rebuild` | replicas that are incomplete or corrupt |
+//! | `last_copy` | whether a log may be the last copy of acknowledged records |
 //! | `voters`, `lost_quorum`, `version` | the voter set, quorum recovery and the metadata version |
 //!
 //! Invariants:
@@ -33,6 +34,7 @@ mod directory_placer;
 mod elect;
 mod eligible;
 mod isr;
+mod last_copy;
 mod longest_log;
 mod lost_quorum;
 mod maintenance;
@@ -56,16 +58,18 @@ mod voters;
 pub use configs::{AlterConfigs, AlterTarget, Alteration, alter_configs};
 pub use create::{CreateTopic, CreatedTopic, create_topics};
 pub use create_partitions::{NewPartitions, add_partitions};
-pub use data_loss::{accept_loss_record, demote_elr_record, resign_record};
+pub use data_loss::{accept_loss_record, deletion_record, resign_record};
 pub use delete::{DeleteTopic, DeletedTopic, delete_topics, split_duplicates};
 pub use directories::{DirectoryReport, directory_records, move_to_directory};
 pub use directory_placer::assign_directories;
 pub use elect::elect_preferred;
 pub use eligible::prune_elr;
 pub use isr::{IsrChange, isr_records};
+pub use last_copy::{leader_may_lack, may_truncate_acknowledged};
 pub use longest_log::{ElectionInput, LogReport, elect_longest_log, pending_elections};
 pub use lost_quorum::{
     QuorumRecovery, RecoveryRefused, is_quorum_recovery, plan_quorum_recovery, read_only_image,
+    spans_quorum_recovery,
 };
 pub use maintenance::is_in_maintenance;
 pub use membership::{

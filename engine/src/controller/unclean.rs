@@ -13,8 +13,9 @@ use std::sync::Arc;
 
 use super::directory_placer::DirectoryPlacer;
 use super::elect::find_partition;
+use super::last_copy::mark_doubtful;
 use super::longest_log::{has_candidates, is_leaderless};
-use super::membership::{change_record, next_state};
+use super::membership::next_state;
 use super::{ControllerContext, ControllerError, ControllerErrorKind, Decision, PARTITIONS_PER_REQUEST_MAX};
 use crate::base::{Bug, LeaderEpoch, NodeId, Offset, PartitionKey, TopicId, planted};
 use crate::metadata::{Image, MetadataRecord, PartitionState};
@@ -141,7 +142,9 @@ pub fn elect_unclean(
         }
         let eligible = old.eligible().filter(|&node| cx.image.is_replica_online(node, old));
         if let Some(leader) = eligible.min_by_key(|&node| Reverse((survivors.log_end)(key, node))) {
-            records.push(change_record(key, old, vec![leader], Some(leader)));
+            let mut state = next_state(old, vec![leader], Some(leader));
+            mark_doubtful(cx.image, &mut state);
+            records.push(MetadataRecord::PartitionChanged { key, state });
             return Ok(());
         }
         let Some((record, loss)) =

@@ -29,6 +29,10 @@ pub(super) fn has_elr(image: &Image) -> bool {
     metadata_version(image) >= ELR_LEVEL.into()
 }
 
+pub(super) fn has_recovery_records(image: &Image) -> bool {
+    metadata_version(image) >= RECOVERY_LEVEL.into()
+}
+
 /// The record that raises the metadata version to `level`, if the current version is lower. [`required_upgrade`] checks
 /// that all brokers support `level`.
 #[must_use]

@@ -26,6 +26,7 @@ pub mod retention;
 pub mod scan;
 pub mod scrub;
 pub mod segments;
+pub mod set_aside;
 pub mod times;
 
 pub use corruption::{CorruptRange, CorruptRanges, CorruptionCause};

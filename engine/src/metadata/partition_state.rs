@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::directories::{METADATA_DIRECTORY, ReplicaDirectory, UNCOMMITTED_DIRECTORY};
 use super::move_intent::MoveIntent;
-use crate::base::{CoreId, LeaderEpoch, NodeId};
+use crate::base::{CoreId, LeaderEpoch, NodeId, Offset};
 
 /// A partition's replicas and leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,9 +30,13 @@ pub struct PartitionState {
     pub directories: Vec<ReplicaDirectory>,
     /// The reassignment in progress.
     pub reassignment: Option<Reassignment>,
-    /// The latest leader epoch that began with an unclean election. High watermarks and log start offsets from earlier
-    /// epochs are no longer valid.
+    /// The latest leader epoch that began with an unclean election. High watermarks and replicas' log start offsets from
+    /// earlier epochs are no longer valid.
     pub unclean_epoch: Option<LeaderEpoch>,
+    /// The latest leader epoch whose leader may have lost records without any replica noticing.
+    pub doubtful_epoch: Option<LeaderEpoch>,
+    /// The log start offset of the latest confirmed DeleteRecords. No leader serves records below it.
+    pub log_start: Offset,
 }
 
 /// A change of a partition's replicas (KIP-455).
@@ -60,6 +64,8 @@ impl PartitionState {
             directories: Vec::new(),
             reassignment: None,
             unclean_epoch: None,
+            doubtful_epoch: None,
+            log_start: Offset::ZERO,
         }
     }
 
@@ -113,6 +119,12 @@ impl PartitionState {
         self.unclean_epoch = Some(self.leader_epoch);
         self.elr.clear();
         self.last_known_elr.clear();
+    }
+
+    /// The latest leader epoch that began with an unclean or doubtful election.
+    #[must_use]
+    pub fn last_risky_election(&self) -> Option<LeaderEpoch> {
+        self.unclean_epoch.max(self.doubtful_epoch)
     }
 
     /// Replicas that are new and have to catch up before they count.

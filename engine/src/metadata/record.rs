@@ -42,7 +42,9 @@
 //! where nothing is under way, and then {i32 leader epoch}. Version 4 is for a partition with eligible leader replicas: as version 3,
 //! with −1 for no unclean election, and then {list of i32 ELR, list of i32 last known ELR}.
 //! Version 5 is for a partition with recorded log directories: as version 4, and then a list of {i32 node, uuid directory,
-//! u64 move ID}. All others are written as version 1.
+//! u64 move ID}.
+//! Version 7 is for a partition that had a doubtful election or a DeleteRecords: as version 6, and then {i32 leader epoch or −1,
+//! i64 log start offset}. All others are written as version 1.
 
 use std::sync::Arc;
 
@@ -62,7 +64,7 @@ use super::directories::{
 };
 use super::partition_state::{PartitionState, Reassignment};
 use super::voters::{VoterSet, put_replicas, take_replicas};
-use crate::base::{CoreId, LeaderEpoch, NodeId, PartitionKey, ProducerId, TopicId};
+use crate::base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey, ProducerId, TopicId};
 use crate::io::Address;
 
 /// The version of a record without anything new.
@@ -82,6 +84,9 @@ const VERSION_OF_ELR: u8 = 4;
 
 /// The version of a partition with recorded log directories.
 const VERSION_OF_DIRECTORIES: u8 = 5;
+
+/// The version of a partition that had a doubtful election or a DeleteRecords.
+const VERSION_OF_LOG_START: u8 = 7;
 
 /// The metadata version that introduces eligible leader replicas.
 pub const ELR_LEVEL: u8 = 4;
@@ -157,6 +162,7 @@ impl MetadataRecord {
             MetadataRecord::ClientMetricsSet { .. } | MetadataRecord::ClientMetricsRemoved { .. } => {
                 SHARE_GROUPS_LEVEL
             }
+            _ if self.version() > VERSION_OF_DIRECTORIES => RECOVERY_LEVEL,
             _ if self.version() == VERSION_OF_DIRECTORIES => DIRECTORIES_LEVEL,
             _ if self.version() == VERSION_OF_ELR => ELR_LEVEL,
             // Older brokers can read this record, but would place replicas on the controller.
@@ -274,7 +280,7 @@ impl MetadataRecord {
         let mut r = Reader(bytes);
         let (kind, version) = (r.u8()?, r.u8()?);
         let is_of_partition =
-            matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_DIRECTORIES);
+            matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_LOG_START);
         if version != VERSION && !is_of_partition {
             return Err(Malformed::UnknownRecord { kind, version });
         }
@@ -351,6 +357,7 @@ impl MetadataRecord {
         match self {
             MetadataRecord::PartitionCreated { state, .. }
             | MetadataRecord::PartitionChanged { state, .. } => match state {
+                _ if state.doubtful_epoch.is_some() || state.log_start > Offset::ZERO => VERSION_OF_LOG_START,
                 _ if !state.directories.is_empty() => VERSION_OF_DIRECTORIES,
                 _ if state.holds_high_watermark() => VERSION_OF_ELR,
                 PartitionState { unclean_epoch: Some(_), .. } => VERSION_OF_LOSSES,
@@ -420,6 +427,10 @@ fn put_state(out: &mut Vec<u8>, state: &PartitionState, version: u8) {
     if version >= VERSION_OF_DIRECTORIES {
         put_replica_directories(out, &state.directories);
     }
+    if version >= VERSION_OF_LOG_START {
+        out.extend_from_slice(&state.doubtful_epoch.map_or(-1, |epoch| epoch.0).to_be_bytes());
+        out.extend_from_slice(&state.log_start.0.to_be_bytes());
+    }
 }
 
 fn take_nodes(r: &mut Reader<'_>) -> Result<Vec<NodeId>, Malformed> {
@@ -451,6 +462,16 @@ fn take_state(r: &mut Reader<'_>, version: u8) -> Result<PartitionState, Malform
             take_replica_directories(r)?
         } else {
             Vec::new()
+        },
+        doubtful_epoch: match version {
+            VERSION_OF_LOG_START.. => Some(LeaderEpoch(r.i32()?)).filter(|epoch| epoch.0 != -1),
+            _ => None,
+        },
+        log_start: match version {
+            VERSION_OF_LOG_START.. => {
+                Some(Offset(r.i64()?)).filter(|start| start.0 >= 0).ok_or(Malformed::Range)?
+            }
+            _ => Offset::ZERO,
         },
     })
 }

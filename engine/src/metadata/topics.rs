@@ -221,6 +221,8 @@ mod tests {
             partition_epoch: 0,
             core: CoreId(moves.into()),
             unclean_epoch: None,
+            doubtful_epoch: None,
+            log_start: Default::default(),
             elr: Vec::new(),
             last_known_elr: Vec::new(),
             directories: Vec::new(),

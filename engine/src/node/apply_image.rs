@@ -8,6 +8,7 @@ use super::keep_replicas::keep_hosted_replicas;
 use super::quorum::publisher::MetadataListener;
 use crate::base::{Bug, CoreId, PartitionKey, planted};
 use crate::config::TopicSettings;
+use crate::controller::is_quorum_recovery;
 use crate::io::Runtime;
 use crate::metadata::Image;
 
@@ -30,6 +31,11 @@ impl<R: Runtime> Core<R> {
             self.context.traffic.remove(entry.topic.id);
             entry.topic.keyed().for_each(|(key, _)| self.shard.host().forget_moved(key));
             for key in self.context.own_partitions(entry) {
+                // The topic may only have been forgotten.
+                if is_quorum_recovery(old.image().position().index, new.image().position().index) {
+                    self.mover.retire_replica(key, old.image(), new.image());
+                    continue;
+                }
                 let (core, topic) = (self.clone(), entry.topic.name.clone());
                 self.runtime.spawn(async move {
                     if let Err(error) = core.shard.delete(key).await {
@@ -59,7 +65,7 @@ impl<R: Runtime> Core<R> {
                             .is_some_and(|state| self.node.has_replica(state))
                     };
                     let removed = self.context.own_partitions(before).filter(|&key| !holds(entry, key));
-                    removed.for_each(|key| self.mover.start_replica_removal(key));
+                    removed.for_each(|key| self.mover.retire_replica(key, old.image(), new.image()));
                     let changes_directory = |key: PartitionKey| {
                         let [old, new] =
                             [before, entry].map(|entry| &entry.topic.partitions[key.index as usize]);

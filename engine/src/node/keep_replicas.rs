@@ -3,12 +3,17 @@
 //! The metadata can name another directory after a quorum recovery has undone a move, or after the broker was restored
 //! from before one. Following it would replace the log with an empty one. The cores therefore apply an image in which
 //! the replica has stayed, marked with [`UNCOMMITTED_DIRECTORY`], and the broker commits that correction.
+//! If it restarts before that, the checkpoints show where the replica is.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use super::process::Node;
 use crate::base::{Bug, planted};
+use crate::controller::{is_quorum_recovery, spans_quorum_recovery};
+use crate::io::{Disk, FileName};
 use crate::metadata::{Image, UNCOMMITTED_DIRECTORY};
+use crate::shard::checkpointed_epochs;
 
 /// Returns `new` without the directory changes since `old` that this process did not make.
 pub(super) fn keep_hosted_replicas(node: &Node, old: &Image, new: &Image) -> Image {
@@ -31,4 +36,35 @@ pub(super) fn keep_hosted_replicas(node: &Node, old: &Image, new: &Image) -> Ima
         }
     }
     kept
+}
+
+/// Before recovery: assigns replicas whose move a quorum recovery has undone to the directories that store them. `disks`
+/// has one entry per open log directory. A replica that this misses is set aside.
+pub(super) async fn keep_stored_replicas<D: Disk>(node: &Node, image: &mut Image, disks: &[D]) {
+    if disks.len() == 1 || !is_quorum_recovery(0, image.position().index) {
+        return;
+    }
+    let mut stored = BTreeMap::new();
+    for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
+        // Recovery reports unreadable checkpoints.
+        if let Ok(epochs) = checkpointed_epochs(disk).await {
+            stored.insert(dir.id, (disk, epochs));
+        }
+    }
+    for (&directory, (_, epochs)) in &stored {
+        for (&key, &epoch) in epochs {
+            let Some(state) = image.partition(key).filter(|state| node.has_replica(state)) else { continue };
+            let Some((assigned_disk, assigned)) = stored.get(&node.directory_of(state)) else { continue };
+            if assigned.contains_key(&key) || !spans_quorum_recovery(epoch, state.leader_epoch) {
+                continue;
+            }
+            // The destination of a completed move has a directory before it has a checkpoint.
+            let Ok(dirs) = assigned_disk.list(&FileName::topic_dir(key.topic)).await else { continue };
+            if dirs.iter().all(|dir| dir.name != FileName::partition_dir(key)) {
+                let mut state = state.clone();
+                state.set_directory(node.id, directory, UNCOMMITTED_DIRECTORY);
+                image.override_partition(key, &state);
+            }
+        }
+    }
 }

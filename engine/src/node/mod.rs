@@ -45,6 +45,7 @@
 //! | `audit_topic`, `sessions` | writing audit events; fetch session ids (KIP-227) |
 //! | `share_sessions` | the share sessions of the broker (KIP-932) |
 //! | `process`, `clients`, `last_write` | broker-wide state; authentication and quotas; idle detection |
+//! | `set_aside_expiry` | counting set-aside records, and deleting those that are redundant |
 //! | `log_dirs`, `keep_replicas` | the log directories and their cores; keeping replicas where their files are |
 //! | `catalog`, `view` | topics with effective settings; the nodes advertised on a listener |
 //! | `mailbox`, `connection` | cross-core messages; response ordering and memory of client connections |
@@ -103,6 +104,7 @@ mod repair;
 mod replicas;
 mod requests;
 mod sessions;
+mod set_aside_expiry;
 mod share;
 mod share_sessions;
 mod share_state;

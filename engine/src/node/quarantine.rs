@@ -57,7 +57,14 @@ impl<R: Runtime> Core<R> {
         else {
             return;
         };
-        if let Err(error) = self.shard.truncate(key, ends.log_end, state.leader_epoch).await
+        let resume = async {
+            self.shard.set_aside().keep_unrecovered(key).await.map_err(|error| error.to_string())?;
+            self.shard
+                .truncate(key, ends.log_end, state.leader_epoch)
+                .await
+                .map_err(|error| error.to_string())
+        };
+        if let Err(error) = resume.await
             && let Some(suppressed) = self.context.log_limiter.admit(self.monotonic())
         {
             tracing::warn!(

@@ -19,6 +19,7 @@ use super::recycler::state::FileRecycler;
 use super::replica_log::state::ReplicaLog;
 use super::retention::state::Retention;
 use super::scrubber::state::Scrubber;
+use super::set_aside::state::SetAside;
 use super::space::state::SpaceMonitor;
 use super::table::state::PartitionTable;
 use super::truncation::state::Truncator;
@@ -130,6 +131,10 @@ impl<D: Disk> Shard<D> {
     #[must_use]
     pub fn replica_log(&self) -> &ReplicaLog<D> {
         &self.inner.replica_log
+    }
+
+    pub(crate) fn set_aside(&self) -> &SetAside<D> {
+        &self.inner.set_aside
     }
 
     /// Returns the shard's [`PartitionHost`].

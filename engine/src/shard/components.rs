@@ -23,6 +23,7 @@ use super::replica_log::state::ReplicaLog;
 use super::retention::state::Retention;
 use super::scrubber::state::Scrubber;
 use super::segment_reader::state::SegmentReader;
+use super::set_aside::state::SetAside;
 use super::settings::CoreState;
 use super::space::state::SpaceMonitor;
 use super::table::state::PartitionTable;
@@ -74,6 +75,7 @@ pub(super) struct Components<D: Disk> {
     pub(super) copier: Rc<SegmentCopier<D>>,
     pub(super) retention: Rc<Retention<D>>,
     pub(super) replica_log: Rc<ReplicaLog<D>>,
+    pub(super) set_aside: Rc<SetAside<D>>,
     pub(super) host: Rc<PartitionHost<D>>,
 }
 
@@ -196,6 +198,7 @@ impl<D: Disk> Shard<D> {
         );
         let replica_log =
             ReplicaLog::new(&env, &table, &buffer, &reader, &committer, &appender, &truncator, &copier);
+        let set_aside = SetAside::new(&env, &table, &space, &buffer, &recycler, &files, &reader, &writer);
         let host = PartitionHost::new(
             &env,
             &clock,
@@ -245,6 +248,7 @@ impl<D: Disk> Shard<D> {
                 copier,
                 retention,
                 replica_log,
+                set_aside,
                 host,
             }),
         }

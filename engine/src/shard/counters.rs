@@ -116,6 +116,10 @@ pub struct ShardStats {
     pub corrupt_ranges: u64,
     /// The total size of the quarantined ranges.
     pub corrupt_bytes: u64,
+    /// The entries in `set-aside/`. Only the first shard of a log directory counts them.
+    pub set_aside_entries: u64,
+    /// The total size of those entries.
+    pub set_aside_bytes: u64,
     /// Partitions that are read-only because journal recovery found records missing.
     pub partitions_quarantined: u64,
     /// 1 while the core's journal cannot be written.

@@ -54,6 +54,7 @@
 //! | `copier` | `SegmentCopier` | Writes a leader's closed segments directly to a lagging follower's files |
 //! | `retention` | `Retention` | Advances log start offsets and deletes old segments, by time, by size or on request |
 //! | `replica_log` | `ReplicaLog` | The storage interface for replication: roles, high watermarks, leader reads and follower appends |
+//! | `set_aside` | `SetAside` | Keeps truncated records and stray replicas that may be the last copy |
 //! | `host` | `PartitionHost` | Adds partitions to the shard, removes them, and moves them between cores |
 //!
 //! # Other modules
@@ -107,6 +108,7 @@ mod replicated_batch;
 mod retention;
 mod scrubber;
 mod segment_reader;
+mod set_aside;
 mod settings;
 mod space;
 mod stats;
@@ -157,6 +159,8 @@ pub use recovery::read_frame::ReadFrame;
 pub use recovery::recover::{CoreJournal, prepare_recovery, recover};
 pub use recovery::replay::ReplayEnd;
 pub use recovery::report::RecoveryReport;
+pub use recovery::strays::StrayFilter;
+pub(crate) use recovery::strays::checkpointed_epochs;
 pub use recycler::state::FileRecycler;
 pub use replica_log::replicate::ReplicaOffsets;
 pub use replica_log::state::ReplicaLog;
@@ -165,6 +169,7 @@ pub use retention::state::Retention;
 pub use scrubber::repair::RepairError;
 pub use scrubber::scrub::ScrubReport;
 pub use scrubber::state::{ScrubLimits, Scrubber};
+pub(crate) use set_aside::state::SetAsideError;
 pub use settings::{ADOPTED_BYTES_MIN, ShardSettings};
 pub use space::admission::{AppendPurpose, CRITICAL_FREE_BYTES, NO_SPACE_BACKOFF, SpaceLevel, SpaceLimits};
 pub use space::state::SpaceMonitor;

@@ -128,6 +128,10 @@ const SHARD: &[ShardMetric] = &[
         r.shard.corrupt_ranges
     }),
     ("damaged_bytes", "gauge", "Total size of the corrupt segment ranges.", |r| r.shard.corrupt_bytes),
+    ("set_aside_entries", "gauge", "Truncated log tails and stray replicas kept in set-aside/.", |r| {
+        r.shard.set_aside_entries
+    }),
+    ("set_aside_bytes", "gauge", "Total size of the files in set-aside/.", |r| r.shard.set_aside_bytes),
     ("read_errors", "counter", "Failed reads of segment files.", |r| r.shard.read_errors),
     (
         "read_probes",

@@ -45,7 +45,7 @@ fn dump_file<W: Write>(
 ) -> anyhow::Result<u64> {
     let name = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
     out.line("file", "Dumping", &[("file", path.display().to_string().into())])?;
-    match SegmentFile::parse(&name) {
+    match SegmentFile::parse(name.trim_end_matches(names::DELETED_SUFFIX)) {
         Some((base, SegmentFile::Log)) => dump_segment(path, base, opener, args, out),
         Some((base, SegmentFile::Index)) => {
             for entry in entries::<OffsetEntry>(&read_small(path)?) {
@@ -85,6 +85,7 @@ fn dump_file<W: Write>(
                 Err(error) => broken(path, &error, out),
             }
         }
+        None if name == engine::log::set_aside::MANIFEST_FILE => Ok(0),
         None if file_number(&name).is_some() => dump_journal(path, args, out),
         None if name.starts_with("checkpoint-") => dump_checkpoint(path, args, out),
         None => {

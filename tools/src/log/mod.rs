@@ -9,6 +9,7 @@
 //! | `verify` | Checks a data directory, or a Ringlog or Kafka partition directory |
 //! | `damage` | Lists the corruption that a stopped or running broker has recorded |
 //! | `seal` | Completes the segments after a crash, or after a shutdown that left a backlog |
+//! | `set_aside` | Lists the records that a broker has set aside |
 //! | `backlog` | Reads segments whose deferred ranges are still in journal files |
 //! | `files` | Lists directories and reads small files |
 //! | `batches`, `checkpoints`, `indexes`, `journals` | Readers for each file type |
@@ -24,6 +25,7 @@ mod indexes;
 mod journals;
 mod lines;
 mod seal;
+mod set_aside;
 mod verify;
 
 use std::io::Write;
@@ -55,6 +57,8 @@ enum LogCommand {
     Verify(VerifyArgs),
     /// List the corrupt ranges and quarantined partitions that a broker has recorded; exit with 5 if there are any
     Damage(damage::DamageArgs),
+    /// List the truncated records and stray replicas that a broker has kept; `log dump` prints their contents
+    SetAside(set_aside::SetAsideArgs),
     /// Copy all records from a stopped broker's journals to its segments, after a crash or with a backlog
     Seal(seal::SealArgs),
 }
@@ -114,6 +118,12 @@ pub fn run_to(args: &LogArgs, to: impl Write) -> anyhow::Result<u64> {
             let damages = damage::damage(args, &mut out)?;
             out.finish()?;
             Ok(damages)
+        }
+        LogCommand::SetAside(args) => {
+            let mut out = LinePrinter::new(to, json);
+            set_aside::list(args, &mut out)?;
+            out.finish()?;
+            Ok(0)
         }
         LogCommand::Seal(args) => {
             let cores = seal::seal(args)?;

@@ -376,6 +376,19 @@ fn a_partition_whose_only_replica_in_sync_is_gone_goes_on_with_what_is_left_if_t
     brokers[has_all - 1].start_again();
     until("both are in sync", || describe()["isr"].as_array().map(Vec::len) == Some(2));
     brokers[has_all - 1].until_said(r#"they are lost","topic":"orders","partition":0,"records":1,"#, 1);
+    let log_tool = |arguments: &[&str], path: &Path| {
+        let output = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+            .arg("log")
+            .args(arguments)
+            .arg(path)
+            .output()
+            .expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    };
+    let listed = log_tool(&["set-aside"], &dir.path().join(format!("broker-{has_all}")));
+    let entry = listed.lines().find_map(|line| line.split_once(" path: ")).expect("an entry").1;
+    assert!(log_tool(&["dump", "--data"], Path::new(entry)).contains("payload: lost"), "{listed}");
     brokers[has_some - 1].kill();
     // Nobody has noticed yet: who reads now is sent to the dead broker first.
     assert_eq!(ringlog(&all, "consume -t orders --exit", ""), "kept\nnew\n");

@@ -21,6 +21,7 @@ mod planted_bugs;
 mod reassign;
 mod replication;
 mod roles;
+mod set_aside;
 mod shard_costs;
 mod shard_requests;
 mod share_admin;

@@ -382,7 +382,7 @@ fn a_standalone_broker_without_its_metadata_log_refuses_to_start_and_names_the_r
 }
 
 /// Does what `ringlog cluster recover --yes` does.
-fn recover(cluster: &Cluster, machine: usize, lost: &'static [NodeId]) -> QuorumRecovery {
+pub(crate) fn recover(cluster: &Cluster, machine: usize, lost: &'static [NodeId]) -> QuorumRecovery {
     let own = ReplicaKey {
         node: NodeId(id(machine)),
         directory: cluster.directories[machine].expect("it has one"),

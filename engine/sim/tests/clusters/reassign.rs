@@ -15,7 +15,7 @@ const BROKER: i8 = 4;
 
 impl Cluster {
     /// Asks for other replicas of partition 0 of a topic: these machines.
-    fn reassign(&self, machine: usize, name: &'static str, to: Option<&[usize]>) -> ErrorCode {
+    pub(crate) fn reassign(&self, machine: usize, name: &'static str, to: Option<&[usize]>) -> ErrorCode {
         let replicas = to.map(|to| to.iter().map(|machine| id(*machine)).collect());
         self.ask(machine, async move |connection| {
             let partitions = vec![Partition { partition_index: 0, replicas }];

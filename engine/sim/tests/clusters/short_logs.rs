@@ -46,7 +46,7 @@ fn populate(
 }
 
 /// Zeroes a stopped broker's journal from the frame of "new" on, which recovery cannot tell from a write that never happened.
-fn lose_journal_tail(cluster: &Cluster, machine: usize) {
+pub(crate) fn lose_journal_tail(cluster: &Cluster, machine: usize) {
     let world = cluster.universe.machine(machine);
     let mut is_lost = false;
     for name in world.file_names(|name| name.contains("/journal-")) {

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use engine::base::{NodeId, Offset};
 use engine::metadata::PartitionState;
+use engine::shard::DeleteRecords;
 use uuid::Uuid;
 use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};
-use wire::{ErrorCode, Message, Reader, delete_records, elect_leaders, incremental_alter_configs as alter};
+use wire::{ErrorCode, Message, Reader, elect_leaders, incremental_alter_configs as alter};
 
 use crate::cluster::{Cluster, SETTLED, WHOLE, id};
+use crate::txn_client::replica;
 
 /// Long enough for whoever is away to count as lost.
 const LOST: Duration = Duration::from_secs(12);
@@ -55,7 +57,7 @@ impl Cluster {
         node.cores[0].catalog().image().topic("orders").expect("it was created").partitions[0].clone()
     }
 
-    fn elect(&self, machine: usize) -> ErrorCode {
+    pub(crate) fn elect(&self, machine: usize) -> ErrorCode {
         self.elect_within(machine, 60_000)
     }
 
@@ -213,15 +215,11 @@ fn a_log_that_begins_behind_the_end_of_its_leaders_begins_anew() {
     for is_killed in [false, true] {
         let mut cluster = Cluster::start_with_two_replicas(5);
         cluster.part_ways();
-        let deleted = cluster.ask(HAS_ALL, async |connection| {
-            let partitions = vec![delete_records::Partition { partition_index: 0, offset: 6 }];
-            let topics = vec![delete_records::Topic { name: "orders", partitions }];
-            let request = delete_records::Request { topics, timeout_ms: 1_000 };
-            let bytes = connection.call(2, &request).await.expect("an answer");
-            let response = delete_records::Response::decode(2, &mut Reader::new(&bytes)).expect("it parses");
-            response.topics[0].partitions[0].low_watermark
-        });
-        assert_eq!(deleted, 6);
+        // Like retention, this advances the log start offset without a record in the metadata.
+        let (shard, key) = replica(&cluster, HAS_ALL, "orders");
+        let deletion = [DeleteRecords { key, before: Some(Offset(6)) }];
+        let delete = async move { shard.retention().delete_records(&deletion).await };
+        assert_eq!(cluster.universe.run_until(HAS_ALL, delete), [Ok(Offset(6))]);
         let directory = cluster.lose(HAS_ALL);
         cluster.start_all();
         cluster.universe.pass(SETTLED);

@@ -54,7 +54,7 @@ fn a_replica_that_missed_a_deletion_wins_only_if_it_has_later_records() {
     for (log_end, leader) in [(9, 1), (10, 2)] {
         let (mut cluster, key) = with_elr(2);
         [3, 2].into_iter().for_each(|node| cluster.fence(&registration(node, 1), &[1, 2, 3]));
-        cluster.apply(demote_elr_record(&cluster.image, key, NodeId(1)).as_slice());
+        cluster.apply(deletion_record(&cluster.image, key, Offset(1)).as_slice());
         (1..=2).for_each(|node| cluster.register(&registration(node, 2), false));
         assert_eq!(elect(&mut cluster, key, &[(1, -1, 9, 9), (2, 0, log_end, 9)], true), Some(leader));
     }

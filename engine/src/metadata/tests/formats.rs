@@ -34,11 +34,18 @@ fn every_record_reads_back_and_no_part_of_it_does() {
         let state = PartitionState { elr, last_known_elr, unclean_epoch, ..state(1) };
         MetadataRecord::PartitionChanged { key: key(1, 0), state }
     });
+    let with_log_start = [(unclean, 0), (None, 40)].map(|(doubtful_epoch, start)| {
+        let state = PartitionState { doubtful_epoch, log_start: crate::base::Offset(start), ..state(1) };
+        MetadataRecord::PartitionChanged { key: key(1, 0), state }
+    });
+    assert!(with_log_start.iter().all(|record| record.level() == 8));
     let mut state = state(1);
     state.set_directory(NodeId(2), Uuid::from_u128(80), 7);
     let with_directory = MetadataRecord::PartitionChanged { key: key(1, 0), state };
     assert_eq!((newer[2].level(), with_elr[0].level(), with_directory.level()), (1, 4, 6));
-    for record in every_kind().into_iter().chain(newer).chain(with_elr).chain([with_directory]) {
+    for record in
+        every_kind().into_iter().chain(newer).chain(with_elr).chain(with_log_start).chain([with_directory])
+    {
         let bytes = bytes_of(&record);
         assert_eq!(MetadataRecord::decode(&bytes), Ok(record.clone()));
         for cut in 0..bytes.len() {

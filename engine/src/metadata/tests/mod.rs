@@ -29,6 +29,8 @@ fn state(partition_epoch: i32) -> PartitionState {
         core: CoreId(3),
         reassignment: None,
         unclean_epoch: None,
+        doubtful_epoch: None,
+        log_start: Default::default(),
         elr: Vec::new(),
         last_known_elr: Vec::new(),
         directories: Vec::new(),

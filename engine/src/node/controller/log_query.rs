@@ -19,7 +19,7 @@ pub(super) type ReplicaLogs = BTreeMap<(PartitionKey, NodeId), LogReport>;
 
 impl<R: Runtime> ClusterController<R> {
     /// Queries the given replicas of each partition. Runs on core 0.
-    pub(super) async fn query_logs(self: &Rc<Self>, replicas: &[UncleanCandidates]) -> ReplicaLogs {
+    pub(in crate::node) async fn query_logs(self: &Rc<Self>, replicas: &[UncleanCandidates]) -> ReplicaLogs {
         let mut by_broker: BTreeMap<NodeId, Vec<PartitionKey>> = BTreeMap::new();
         for (key, nodes) in replicas {
             nodes.iter().for_each(|node| by_broker.entry(*node).or_default().push(*key));

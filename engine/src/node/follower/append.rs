@@ -145,7 +145,7 @@ impl<R: Runtime> Follower<R> {
             Some(_) => {}
             None => return REFUSED,
         }
-        if self.repair.refuses_replication(key, epoch) {
+        if self.repair.refuses_replication(key, epoch) || self.replicas.is_retiring(key) {
             return REFUSED;
         }
         let closed = match request.mode {
@@ -176,6 +176,9 @@ impl<R: Runtime> Follower<R> {
             }
             if let Some(offset) = self.committed_divergence(request) {
                 return (ReplicateResult::Ahead(offset), None);
+            }
+            if !self.is_tail_safe(request) {
+                return REFUSED;
             }
             let Some(before) = self.shard.replica_log().replica_offsets(key) else { return REFUSED };
             if let Err(error) = Box::pin(self.align_with_leader(request)).await {

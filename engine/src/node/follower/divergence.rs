@@ -45,7 +45,7 @@ impl<R: Runtime> Follower<R> {
                 partition = key.index,
                 records = before.log_end.0 - first.0,
                 first_offset = first.0,
-                "truncated committed records after an unclean leader election; they are lost"
+                "truncated committed records after an unclean leader election; unless you export them from set-aside/, they are lost"
             );
         }
     }

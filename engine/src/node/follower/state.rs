@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use rustc_hash::FxHashMap;
 
+use super::set_aside::TailCopy;
 use crate::base::{Offset, PartitionKey, Signal};
 use crate::io::Runtime;
 use crate::node::context::CoreContext;
@@ -28,6 +29,8 @@ pub(in crate::node) struct Follower<R: Runtime> {
     pub(super) pending_responses: RefCell<TicketQueue<(PeerCore, PendingReplicateResponse)>>,
     /// The leader's high watermark for each local follower whose log ends below it.
     pub(super) lagging: RefCell<FxHashMap<PartitionKey, Offset>>,
+    /// The logs whose truncation waits for a copy of their last records.
+    pub(super) tail_copies: RefCell<FxHashMap<PartitionKey, TailCopy>>,
     /// The metadata index at which a wait for a newer leader epoch last timed out.
     pub(super) timed_out_index: Cell<u64>,
 }
@@ -49,6 +52,7 @@ impl<R: Runtime> Follower<R> {
             inboxes: RefCell::default(),
             pending_responses: RefCell::default(),
             lagging: RefCell::default(),
+            tail_copies: RefCell::default(),
             timed_out_index: Cell::default(),
         })
     }

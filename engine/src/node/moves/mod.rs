@@ -7,6 +7,7 @@
 //! | `state` | the state of `PartitionMover` |
 //! | `run` | crash-safe moves between the cores of one log directory |
 //! | `remove_replica` | deleting a replica that was reassigned to another broker or log directory |
+//! | `retire_replica` | setting such a replica aside if it may be the last copy |
 //! | `directory_move` | crash-safe moves between log directories |
 //! | `directory_queue` | the stored requests for those moves |
 //! | `directory_copy` | the throttled copy of a replica's files |
@@ -17,5 +18,6 @@ pub(super) mod directory_move;
 pub(super) mod directory_queue;
 mod endpoints;
 mod remove_replica;
+mod retire_replica;
 mod run;
 pub(crate) mod state;

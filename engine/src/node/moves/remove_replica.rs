@@ -2,7 +2,7 @@
 //!
 //! | step | state after a crash that follows the step |
 //! |---|---|
-//! | 1. Drop the replica from memory, reject replication and fail waiters | intact, but unassigned in the metadata |
+//! | 1. Drop the replica from memory, reject replication and fail waiters | unassigned; recovery sets it aside |
 //! | 2. Write both checkpoints without it, covering all its journal records | orphaned files |
 //! | 3. Delete its files | any remaining files are deleted at the next start |
 //!
@@ -26,13 +26,14 @@ use crate::node::catalog::{TopicEntry, hosted};
 use crate::shard::WithdrawnReplica;
 
 /// The pause after a failed checkpoint or deletion.
-const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> PartitionMover<R> {
     /// Starts removing a replica that the committed metadata no longer assigns to this log directory.
     pub(in crate::node) fn start_replica_removal(self: &Rc<Self>, key: PartitionKey) {
         self.replicas.stop_leading(key);
-        if planted(Bug::KeepMoved) {
+        // A replica that is being set aside is removed afterwards.
+        if self.replicas.is_retiring(key) || planted(Bug::KeepMoved) {
             return;
         }
         let withdrawn = self.shard.host().withdraw(key);
@@ -44,7 +45,7 @@ impl<R: Runtime> PartitionMover<R> {
 
     /// Whether an earlier replica of the partition is still being removed.
     pub(super) fn is_being_removed(&self, key: PartitionKey) -> bool {
-        self.removals.borrow().contains_key(&key)
+        self.removals.borrow().contains_key(&key) || self.replicas.is_retiring(key)
     }
 
     /// Whether the metadata assigns a replica of the partition to this core's log directory.
@@ -109,7 +110,7 @@ impl<R: Runtime> PartitionMover<R> {
                 Ok(on_disk) => on_disk
                     .into_iter()
                     .filter(|key| self.is_stray(*key))
-                    .for_each(|key| self.start_replica_removal(key)),
+                    .for_each(|key| self.retire_leftovers(key)),
                 Err(error) => {
                     tracing::warn!(
                         topic = entry.topic.name,

@@ -69,6 +69,8 @@ mod tests {
             core: CoreId(0),
             reassignment: None,
             unclean_epoch: None,
+            doubtful_epoch: None,
+            log_start: Default::default(),
             elr: Vec::new(),
             last_known_elr: Vec::new(),
             directories: Vec::new(),

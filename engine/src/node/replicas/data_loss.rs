@@ -75,7 +75,7 @@ impl<R: Runtime> ReplicaManager<R> {
                     offset,
                     suppressed,
                     "a follower cannot rejoin the ISR: the leader lost committed records and reused their offsets. \
-                     Back up the follower, then set unclean.leader.election.enable=true on the topic to truncate it"
+                     Set unclean.leader.election.enable=true on the topic to let the follower set its records aside"
                 );
             }
         }

@@ -1,25 +1,39 @@
-//! DeleteRecords on a replicated partition. It succeeds once no ISR member would serve the records if it were elected.
+//! DeleteRecords on a replicated partition. It succeeds once the ISR has deleted the records and the metadata has
+//! recorded that for the other replicas.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use super::state::ReplicaManager;
-use crate::base::{Bug, Offset, PartitionKey, planted};
-use crate::controller::demote_elr_record;
+use crate::base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
+use crate::controller::deletion_record;
 use crate::io::Runtime;
+use crate::node::catalog::Catalog;
+use crate::node::quorum::requested_change::ChangeTimeout;
 use crate::shard::{DeleteRecords, DeleteRecordsError};
 
 /// How often a deletion checks the progress of the followers.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Keeps one metadata change well below the size limit of an append.
+const DELETIONS_PER_CHANGE: usize = 1000;
+
+/// A partition's new log start offset, and the leader epoch in which the deletion began.
+type Deletion = (PartitionKey, (Offset, Option<LeaderEpoch>));
+
+/// The new log start offset, an error, or `None` on timeout.
+type DeletionOutcome = Option<Result<Offset, DeleteRecordsError>>;
+
 impl<R: Runtime> ReplicaManager<R> {
-    /// Deletes records on the leader and waits up to `timeout` for the ISR to do the same. Each outcome is the new log
-    /// start offset, an error, or `None` on timeout. Followers still apply a deletion that timed out.
+    /// Deletes records on the leader and waits up to `timeout` for the ISR to do the same. Followers
+    /// still apply a deletion that timed out.
     pub(in crate::node) async fn delete_records_on_isr(
         self: &Rc<Self>,
         deletions: &[DeleteRecords],
         timeout: Duration,
-    ) -> Vec<Option<Result<Offset, DeleteRecordsError>>> {
+    ) -> Vec<DeletionOutcome> {
+        let before = self.context.catalog();
         let outcomes = self.shard.retention().delete_records(deletions).await;
         let client_outcome = |(deletion, outcome): (&DeleteRecords, Result<_, _>)| {
             Some(outcome.map_err(|error| self.client_delete_error(deletion.key, error)))
@@ -32,31 +46,52 @@ impl<R: Runtime> ReplicaManager<R> {
             *outcome = loop {
                 match self.isr_has_deleted(deletion.key, log_start) {
                     None => break Some(Err(DeleteRecordsError::Moved)),
-                    Some(true) if !self.has_elr(deletion.key) => break Some(Ok(log_start)),
-                    Some(_) if self.context.monotonic() >= deadline => break None,
-                    Some(true) => self.demote_elr(deletion.key).await,
+                    Some(true) => break Some(Ok(log_start)),
+                    Some(false) if self.context.monotonic() >= deadline => break None,
                     Some(false) => self.context.runtime.sleep(POLL_INTERVAL).await,
                 }
             };
         }
-        outcomes
+        let mut unrecorded = BTreeMap::new();
+        for (&DeleteRecords { key, .. }, outcome) in deletions.iter().zip(&outcomes) {
+            if let Some(Ok(log_start)) = *outcome
+                && deletion_record(self.context.catalog().image(), key, log_start).is_some()
+                && !planted(Bug::DeleteAlone)
+            {
+                unrecorded.insert(key, (log_start, leader_epoch(&before, key)));
+            }
+        }
+        let mut failures = BTreeMap::new();
+        for chunk in Vec::from_iter(unrecorded).chunks(DELETIONS_PER_CHANGE) {
+            failures.extend(self.record_deletions(chunk, deadline.since(self.context.monotonic())).await);
+        }
+        let outcomes = deletions.iter().zip(outcomes);
+        outcomes.map(|(deletion, outcome)| failures.get(&deletion.key).copied().unwrap_or(outcome)).collect()
     }
 
-    fn has_elr(&self, key: PartitionKey) -> bool {
-        self.context.catalog().image().partition(key).is_some_and(|state| !state.elr.is_empty())
-    }
-
-    /// An ELR member that missed the deletion would serve the deleted records again if it were elected.
-    async fn demote_elr(self: &Rc<Self>, key: PartitionKey) {
-        let node = self.context.node.id;
-        // The caller retries until its request times out.
-        let _ = self
-            .metadata
-            .change_metadata(move |catalog| {
-                (demote_elr_record(catalog.image(), key, node).into_iter().collect(), ())
-            })
-            .await;
-        self.context.runtime.sleep(POLL_INTERVAL).await;
+    /// Commits deletions to the metadata, and returns the outcomes of those that failed.
+    async fn record_deletions(
+        &self,
+        deletions: &[Deletion],
+        timeout: Duration,
+    ) -> Vec<(PartitionKey, DeletionOutcome)> {
+        let owned = deletions.to_vec();
+        let decide = move |catalog: &Catalog| {
+            let (mut records, mut failures) = (Vec::new(), Vec::new());
+            for &(key, (log_start, epoch)) in &owned {
+                // A later leader may have other records at these offsets.
+                if leader_epoch(catalog, key) == epoch {
+                    records.extend(deletion_record(catalog.image(), key, log_start));
+                } else {
+                    failures.push((key, Some(Err(DeleteRecordsError::Moved))));
+                }
+            }
+            (records, failures)
+        };
+        let timeout =
+            ChangeTimeout::from_millis(i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX).max(1));
+        let changed = self.metadata.change_metadata_within(timeout, decide).await;
+        changed.unwrap_or_else(|_| deletions.iter().map(|(key, _)| (*key, None)).collect())
     }
 
     /// Whether the whole ISR has deleted the records below `log_start`, or `None` if this broker is not the leader.
@@ -71,4 +106,8 @@ impl<R: Runtime> ReplicaManager<R> {
             Some(true)
         }
     }
+}
+
+fn leader_epoch(catalog: &Catalog, key: PartitionKey) -> Option<LeaderEpoch> {
+    catalog.image().partition(key).map(|state| state.leader_epoch)
 }

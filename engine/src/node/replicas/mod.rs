@@ -7,6 +7,7 @@
 //! | `throttle` | replication throttles for replicas that are catching up |
 //! | `role` | leader and follower transitions, and ISR maintenance |
 //! | `stream` | the leader's requests to one core of another broker |
+//! | `missed_deletion` | how a new leader applies a DeleteRecords that it missed |
 //! | `data_loss` | what the leader does when it lacks committed records |
 //! | `stale_leader` | which client errors become retriable while the leader may have been replaced |
 //! | `delete` | DeleteRecords across the ISR |
@@ -21,6 +22,7 @@
 pub(crate) mod counts;
 pub(crate) mod data_loss;
 mod delete;
+mod missed_deletion;
 mod produce;
 mod role;
 mod stale_leader;

@@ -60,10 +60,16 @@ impl<R: Runtime> ReplicaManager<R> {
     ) {
         let state = &entry.topic.partitions[key.index as usize];
         let epoch = state.leader_epoch;
+        if self.is_retiring(key) {
+            return;
+        }
         if let Some(unclean) = state.unclean_epoch {
             self.shard.replica_log().discard_stored_high_watermark(key, unclean);
         }
         if state.replicas.len() == 1 {
+            if self.awaits_deletion(key, state) {
+                return;
+            }
             self.leaders.borrow_mut().remove(&key);
             let is_offline =
                 self.shard.replica_log().is_quarantined(key) && self.shard.replica_log().follows(key, epoch);
@@ -85,6 +91,9 @@ impl<R: Runtime> ReplicaManager<R> {
         self.shard.replica_log().set_role(key, Role::Leader, epoch);
         if self.shard.table().leader_epoch(key) != Some(epoch) {
             // A newer leader has already contacted this replica, so the metadata is stale.
+            return;
+        }
+        if self.awaits_deletion(key, state) {
             return;
         }
         let Some(ends) = self.shard.replica_log().replica_offsets(key) else { return };
@@ -258,6 +267,20 @@ impl<R: Runtime> ReplicaManager<R> {
     pub(in crate::node) fn step_down(self: &Rc<Self>, key: PartitionKey, epoch: LeaderEpoch) {
         self.shard.replica_log().set_role(key, Role::Follower, epoch);
         self.stop_leading(key);
+    }
+
+    /// Takes a replica out of service while it is set aside. Returns false if that has already begun.
+    pub(in crate::node) fn begin_retirement(self: &Rc<Self>, key: PartitionKey) -> bool {
+        self.step_down(key, self.shard.table().leader_epoch(key).unwrap_or_default());
+        self.retiring.borrow_mut().insert(key)
+    }
+
+    pub(in crate::node) fn end_retirement(&self, key: PartitionKey) {
+        self.retiring.borrow_mut().remove(&key);
+    }
+
+    pub(in crate::node) fn is_retiring(&self, key: PartitionKey) -> bool {
+        self.retiring.borrow().contains(&key)
     }
 
     /// Whether this core leads a partition: the metadata assigns it here, and the replica has not stepped down.

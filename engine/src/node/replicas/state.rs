@@ -57,6 +57,10 @@ pub struct ReplicaManager<R: Runtime> {
     slow_brokers: RefCell<BTreeMap<NodeId, Instant>>,
     /// Cached partition counts, or `None` until they are first requested.
     pub(super) counts: Cell<Option<PartitionCounts>>,
+    /// Elected replicas that are applying a deletion before they lead.
+    pub(super) missed_deletions: RefCell<FxHashSet<PartitionKey>>,
+    /// Replicas that are being set aside. They neither lead nor follow, even if they are assigned here again.
+    pub(super) retiring: RefCell<FxHashSet<PartitionKey>>,
     pub(super) throttles: Throttles,
     /// Indexed by the sending core.
     pub(super) blocked_appends: Vec<BlockedAppends>,
@@ -85,6 +89,8 @@ impl<R: Runtime> ReplicaManager<R> {
             may_have_lost_records: Cell::default(),
             slow_brokers: RefCell::default(),
             counts: Cell::default(),
+            missed_deletions: RefCell::default(),
+            retiring: RefCell::default(),
             throttles: Throttles::default(),
             blocked_appends: (0..context.node.cores).map(|_| BlockedAppends::default()).collect(),
         })

@@ -48,7 +48,7 @@ impl<R: Runtime> ReplicaManager<R> {
     }
 
     pub(in crate::node) fn report_log(&self, key: PartitionKey) -> Option<LogReport> {
-        let ends = self.shard.replica_log().replica_offsets(key)?;
+        let ends = self.shard.replica_log().replica_offsets(key).filter(|_| !self.is_retiring(key))?;
         Some(LogReport {
             leader_epoch: self.shard.table().leader_epoch(key)?,
             last_epoch: ends.last_epoch,

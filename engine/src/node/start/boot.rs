@@ -22,9 +22,10 @@ use crate::metadata::{
 use crate::node::bootstrap::membership::Membership;
 use crate::node::catalog::Catalog;
 use crate::node::connection::slots::ConnectionSlots;
+use crate::node::keep_replicas::keep_stored_replicas;
 use crate::node::process::Node;
 use crate::quorum::{QuorumMember, Voter};
-use crate::shard::{CoreJournal, LossPolicy, RecoveryError, prepare_recovery};
+use crate::shard::{CoreJournal, LossPolicy, RecoveryError, StrayFilter, prepare_recovery};
 
 /// The most startup records in one append to the metadata log. Each takes about 60 bytes.
 const RECORDS_PER_APPEND: usize = 8192;
@@ -135,7 +136,8 @@ pub(super) async fn boot<D: Disk>(
     for record in &moves {
         image.apply(record).map_err(AppendError::Unfit)?;
     }
-    let journals = prepare_directories(&node, &image, disks, now).await?;
+    keep_stored_replicas(&node, &mut image, disks).await;
+    let journals = prepare_directories(&node, &image, &deleted, disks, now).await?;
     if let (QuorumMember::Voter(voter), false) = (&mut member, moves.is_empty()) {
         append_all(voter, &moves).await?;
         image = member.durable_image().clone();
@@ -164,6 +166,7 @@ async fn abandoned_moves<D: Disk>(
 async fn prepare_directories<D: Disk>(
     node: &Node,
     image: &Image,
+    deleted: &[TopicId],
     disks: &[D],
     now: Now,
 ) -> Result<Vec<CoreJournal>, BootError> {
@@ -178,8 +181,9 @@ async fn prepare_directories<D: Disk>(
     let mut all = Vec::new();
     for (dir, disk) in node.log_dirs.iter().filter(|dir| dir.cores > 0).zip(disks) {
         let hosted: Vec<_> = catalog.hosted(node, dir.id).collect();
+        let strays = StrayFilter::new(image, &hosted, deleted);
         let (journals, report) =
-            match prepare_recovery(disk, &hosted, dir.cores, never_moved, policy, now).await {
+            match prepare_recovery(disk, &hosted, &strays, dir.cores, never_moved, policy, now).await {
                 Err(error) if dir.id != METADATA_DIRECTORY => {
                     return Err(BootError::LogDir { path: dir.path.clone(), error });
                 }

@@ -74,6 +74,14 @@ impl<D: Disk> PartitionHost<D> {
         handover.map(|handover| (QuiescedPartition(slot), handover)).ok_or(QuiesceError::Offline)
     }
 
+    /// Quiesces a partition whose files are about to be set aside, until [`PartitionHost::release`].
+    pub(crate) async fn quiesce_for_removal(
+        &self,
+        key: PartitionKey,
+    ) -> Result<QuiescedPartition, QuiesceError> {
+        self.quiesce_without_backlog(key).await.map(QuiescedPartition)
+    }
+
     /// Quiesces a partition and completes its segments, because its new core cannot read this core's journal.
     async fn quiesce_without_backlog(&self, key: PartitionKey) -> Result<u32, QuiesceError> {
         // Copy most of the backlog while appends continue.

@@ -20,6 +20,7 @@ use super::replay::{ReplayEnd, set_aside_name};
 use super::replay_file::SkippedBlocks;
 use super::report::RecoveryReport;
 use super::state::Recovery;
+use super::strays::StrayFilter;
 use crate::base::{CoreId, Now, PartitionKey};
 use crate::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, WRITER_SHARE};
 use crate::journal::{Lane, PerLane, file_number};
@@ -39,6 +40,7 @@ pub struct CoreJournal {
     /// An earlier replay of all journals during this start found corrupt frames.
     had_corrupt_frames: bool,
     policy: LossPolicy,
+    strays: StrayFilter,
 }
 
 impl CoreJournal {
@@ -60,13 +62,14 @@ pub async fn recover<D: Disk>(
     journal: CoreJournal,
     now: Now,
 ) -> Result<(Shard<D>, RecoveryReport), RecoveryError> {
-    let CoreJournal { core, newest: read, policy, .. } = journal;
+    let CoreJournal { core, newest: read, policy, strays, .. } = journal;
     let read = match read {
         Some(read) => read,
         None => newest(disk, core, policy).await?,
     };
     let own = hosted.filter(|partition| partition.core == core);
-    let mut recovery = Recovery::assemble(disk, own, [(core, read)].into(), [core], policy, now).await?;
+    let mut recovery =
+        Recovery::assemble(disk, own, strays, [(core, read)].into(), [core], policy, now).await?;
     recovery.run(policy).await?;
     let shard = recovery.shards.remove(&core).expect("recovery creates a shard for this core");
     Ok((shard, recovery.report))
@@ -85,6 +88,7 @@ pub async fn recover<D: Disk>(
 pub async fn prepare_recovery<D: Disk>(
     disk: &D,
     hosted: &[HostedPartition],
+    strays: &StrayFilter,
     cores: u16,
     never_moved: impl Fn(PartitionKey) -> bool,
     policy: LossPolicy,
@@ -92,21 +96,30 @@ pub async fn prepare_recovery<D: Disk>(
 ) -> Result<(Vec<CoreJournal>, Option<RecoveryReport>), RecoveryError> {
     let mut found = read_checkpoints(disk, policy).await?;
     let all = (0..cores).map(CoreId);
-    if can_recover_independently(&found, hosted, cores, never_moved) {
+    if can_recover_independently(&found, hosted, cores, never_moved) && !strays.matches_any(&found) {
         let own = |core| CoreJournal {
             core,
             newest: Some(found.remove(&core).unwrap_or_default()),
             had_corrupt_frames: false,
             policy,
+            strays: strays.clone(),
         };
         return Ok((all.map(own).collect(), None));
     }
     let mut recovery =
-        Recovery::assemble(disk, hosted.iter().cloned(), found, all.clone(), policy, now).await?;
+        Recovery::assemble(disk, hosted.iter().cloned(), strays.clone(), found, all.clone(), policy, now)
+            .await?;
     recovery.run(policy).await?;
     let is_damaged = recovery.report.frames_corrupt > 0;
     Ok((
-        all.map(|core| CoreJournal { core, newest: None, had_corrupt_frames: is_damaged, policy }).collect(),
+        all.map(|core| CoreJournal {
+            core,
+            newest: None,
+            had_corrupt_frames: is_damaged,
+            policy,
+            strays: StrayFilter::default(),
+        })
+        .collect(),
         Some(recovery.report),
     ))
 }
@@ -138,6 +151,7 @@ impl<D: Disk> Recovery<D> {
         self.roll_emptied_logs();
         self.remove_truncated_segments().await?;
         self.restore_backlog().await?;
+        self.set_aside_strays().await?;
         self.checkpoint().await?;
         Ok(())
     }
@@ -163,6 +177,9 @@ impl<D: Disk> Recovery<D> {
                 self.has_abandoned_frames = true;
             }
         }
+        for state in &states {
+            self.adopt_stray(core, state).await?;
+        }
         self.apply_states(core, states);
         Ok(reader)
     }
@@ -187,6 +204,7 @@ impl<D: Disk> Recovery<D> {
                             .high_watermarks()
                             .iter()
                             .for_each(|watermark| self.restore_high_watermark(watermark));
+                        self.adopt_new_stray(core, &entry).await?;
                         if proven || self.is_entry_complete(core, &entry).await? {
                             self.apply(origin, &entry, &chunks);
                         }

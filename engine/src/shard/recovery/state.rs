@@ -8,6 +8,7 @@ use super::coverage::{CheckpointCoverage, lane_position};
 use super::error::{LossPolicy, RecoveryError};
 use super::numbering::LaneNumbering;
 use super::report::RecoveryReport;
+use super::strays::StrayFilter;
 use crate::base::{Bug, CoreId, Now, Offset, PartitionKey, planted};
 use crate::io::{Disk, FileName};
 use crate::journal::{Lane, PerLane};
@@ -55,6 +56,7 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) has_orphaned_states: bool,
     /// Why any partition may lack records, for each core whose recovery continued after such an error.
     pub(super) losses: BTreeMap<CoreId, RecoveryError>,
+    pub(super) strays: StrayFilter,
     pub(super) report: RecoveryReport,
 }
 
@@ -86,6 +88,7 @@ impl<D: Disk> Recovery<D> {
     pub(super) async fn assemble(
         disk: &D,
         hosted: impl Iterator<Item = HostedPartition>,
+        strays: StrayFilter,
         old: BTreeMap<CoreId, NewestCheckpoint>,
         new: impl IntoIterator<Item = CoreId>,
         policy: LossPolicy,
@@ -147,7 +150,7 @@ impl<D: Disk> Recovery<D> {
             };
             (core, Shard::assemble(disk.clone(), state, now))
         });
-        Ok(Recovery {
+        let mut recovery = Recovery {
             disk: disk.clone(),
             shards: shards.collect(),
             owner,
@@ -166,7 +169,12 @@ impl<D: Disk> Recovery<D> {
             restored_from_journal: Vec::new(),
             has_orphaned_states: false,
             losses,
+            strays,
             report: RecoveryReport { unreadable_skipped: passed_over, ..RecoveryReport::default() },
-        })
+        };
+        for (core, state) in BTreeMap::from_iter(states).values() {
+            recovery.adopt_stray(*core, state).await?;
+        }
+        Ok(recovery)
     }
 }

@@ -7,6 +7,7 @@
 use super::state::Retention;
 use crate::base::{Bug, Offset, PartitionKey, planted};
 use crate::io::Disk;
+use crate::partition::log_offsets::LogOffsets;
 use crate::shard::journal::ticket::Ticket;
 
 /// A request to advance one partition's log start offset.
@@ -50,7 +51,7 @@ impl<D: Disk> Retention<D> {
     ) -> Vec<Result<Offset, DeleteRecordsError>> {
         let mut pending = Vec::with_capacity(requests.len());
         for request in requests {
-            pending.push(self.begin_delete(request).await);
+            pending.push(self.begin_delete(request, LogOffsets::high_watermark).await);
         }
         let last = pending
             .iter()
@@ -76,11 +77,25 @@ impl<D: Disk> Retention<D> {
             .collect()
     }
 
+    /// Repeats a deletion that an earlier leader confirmed. It may reach beyond the local high watermark.
+    pub(crate) async fn delete_confirmed(
+        &self,
+        key: PartitionKey,
+        before: Offset,
+    ) -> Result<(), DeleteRecordsError> {
+        let request = DeleteRecords { key, before: Some(before) };
+        if let (_, Some(ticket)) = self.begin_delete(&request, LogOffsets::durable).await? {
+            self.journal.until_durable(ticket).await.map_err(|_| DeleteRecordsError::Offline)?;
+        }
+        Ok(())
+    }
+
     /// Adds one new log start offset to the open frame, waiting under backpressure. Returns no ticket if the offset
     /// does not change.
     async fn begin_delete(
         &self,
         request: &DeleteRecords,
+        committed_end: fn(&LogOffsets) -> Offset,
     ) -> Result<(Offset, Option<Ticket>), DeleteRecordsError> {
         loop {
             let read_only = self.env.settings().read_only;
@@ -94,7 +109,7 @@ impl<D: Disk> Retention<D> {
                     false => DeleteRecordsError::UnknownPartition,
                 })?;
                 let partition = table.partition(slot).ok_or(DeleteRecordsError::UnknownPartition)?;
-                let high_watermark = partition.offsets.high_watermark();
+                let high_watermark = committed_end(&partition.offsets);
                 let asked = request.before.unwrap_or(high_watermark);
                 if asked < Offset::ZERO || asked > high_watermark {
                     return Err(DeleteRecordsError::OutOfRange { asked, high_watermark });

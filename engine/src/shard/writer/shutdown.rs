@@ -26,7 +26,7 @@ impl<D: Disk> SegmentWriter<D> {
 
     /// Writes the remaining bytes of the active segment and its indexes, and truncates the files to their exact
     /// lengths. The files are marked unflushed, so a checkpoint flushes them before recording the segment as sealed.
-    async fn seal_active_files(&self, slot: u32) -> DiskResult<()> {
+    pub(in crate::shard) async fn seal_active_files(&self, slot: u32) -> DiskResult<()> {
         if self.table.borrow_mut().partition(slot).is_none_or(|p| p.segment.size() == 0) {
             return Ok(());
         }

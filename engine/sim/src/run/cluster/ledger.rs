@@ -168,6 +168,21 @@ impl Ledger {
         }
     }
 
+    /// Checks that no election has destroyed an acknowledged batch: each is in the log or among those `set_aside`.
+    pub(super) fn check_last_copies(&self, start: i64, log: &[Batch], set_aside: &[Batch]) -> CheckResult {
+        let stored: BTreeSet<_> =
+            log.iter().chain(set_aside).map(|batch| (batch.first, batch.content)).collect();
+        for (&(first, _), &(content, _)) in self.acknowledged.range((start, UncleanEpoch::MIN)..) {
+            if !stored.contains(&(first, content)) {
+                return Err(format!(
+                    "{:?}, acknowledged at {first}, was dropped but not set aside",
+                    self.sent[&content]
+                ));
+            }
+        }
+        Ok(())
+    }
+
     fn check_sent(&self, batch: &Batch) -> CheckResult {
         let known = self.sent.contains_key(&batch.content);
         if known { Ok(()) } else { Err(format!("{batch:?} was never sent")) }

@@ -27,6 +27,7 @@
 //! Invariants:
 //! - A batch that was acknowledged with `acks=all`, or read by a consumer, keeps its offset across leader
 //!   changes.
+//! - An acknowledged batch that an unclean election removes from the log is set aside.
 //! - Batches of idempotent producers are never duplicated.
 //! - A transaction is atomic across its partitions and its offset commit.
 //! - Replicas hold the same bytes at the same offset.

@@ -6,7 +6,7 @@ use wire::ErrorCode;
 
 use super::brokers::{Brokers, id};
 use super::fetch::{FetchPosition, FetchedRange, IsolationLevel, fetch};
-use super::ledger::{Partition, batches};
+use super::ledger::{Batch, Partition, batches};
 use crate::random::Random;
 use crate::run::topic::CheckResult;
 
@@ -111,6 +111,19 @@ pub(super) fn check_ledger(partition: &Partition, logs: &[ReplicaLog]) -> CheckR
     logs.iter().try_for_each(|log| {
         ledger.check(log.log_start, &batches(&log.range.bytes)).map_err(|error| log.failure(&error))
     })
+}
+
+/// Checks that every acknowledged batch is in each replica or was set aside.
+pub(super) async fn check_last_copies(
+    brokers: &Brokers,
+    partition: &Partition,
+    set_aside: &[Batch],
+    random: &mut Random,
+) -> CheckResult {
+    let logs = read_replicas(brokers, partition, random).await?;
+    let ledger = partition.ledger.borrow();
+    logs.iter()
+        .try_for_each(|log| ledger.check_last_copies(log.log_start, &batches(&log.range.bytes), set_aside))
 }
 
 /// Checks that the replicas of an uncompacted partition serve the same batches.

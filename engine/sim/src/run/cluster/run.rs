@@ -10,10 +10,11 @@ use super::admin::{LOSSY, create_first, create_internal, create_late, set_flush_
 use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
 use super::invariants::{check_rest, check_shown, note_losses};
-use super::ledger::Partition;
+use super::ledger::{Partition, batches};
 use super::log_dirs::{check_directories_online, check_single_copy, is_committed, move_replicas};
 use super::machines::Machines;
 use super::plan::{Act, DiskReplacement, LastReplicaLoss, Plan, Shutdown, Tampering};
+use super::read_back::check_last_copies;
 use super::reassigner::{diverge, maintain_leader, reassign, rotate_leader};
 use super::workload::Workload;
 use crate::random::Random;
@@ -154,6 +155,10 @@ impl Run<'_> {
             self.come_to_rest(None)?;
         }
         self.verify()?;
+        // The faults of a victim destroy last copies themselves.
+        if plan.victim.is_none() {
+            self.verify_last_copies()?;
+        }
         if let Some(exchange) = plan.exchange {
             self.exchange(exchange);
             self.come_to_rest(None)?;
@@ -166,6 +171,21 @@ impl Run<'_> {
         self.brokers.trace(|| "reading every replica".to_owned());
         let workload = self.workload.clone();
         self.call(async move |_, random| workload.verify(random).await)
+    }
+
+    fn verify_last_copies(&self) -> CheckResult {
+        for partition in self.workload.partitions().filter(|partition| partition.may_lose).cloned() {
+            let disks = (0..self.brokers.count).flat_map(|broker| self.machines.disks(broker));
+            let files = disks
+                .flat_map(|disk| disk.files(|name| name.starts_with("set-aside/") && name.ends_with(".log")));
+            let set_aside: Vec<_> = files.flat_map(|(_, bytes)| batches(&bytes)).collect();
+            self.call(async move |brokers, random| {
+                check_last_copies(brokers, &partition, &set_aside, random)
+                    .await
+                    .map_err(|error| partition.told(&error))
+            })?;
+        }
+        Ok(())
     }
 
     /// One of two replicas misses what the other one has, which is gone then: it leads, and the other comes back.

@@ -138,7 +138,11 @@ fn records_beyond_the_recovered_log_end_are_kept() {
     case.disk().edit_file(&newer, |bytes| bytes[20] ^= 1);
     case.corrupt_journal();
     case.assert_offline_across_restarts();
+    let (_, segment) = case.segments().remove(0);
     case.accept_loss(1);
+    assert!(
+        case.disk().files(|name| name.starts_with("set-aside/")).iter().any(|(_, copy)| *copy == segment)
+    );
 }
 
 #[test]

@@ -20,6 +20,8 @@ pub(super) fn records() -> Vec<MetadataRecord> {
         core: CoreId(3),
         reassignment: None,
         unclean_epoch: None,
+        doubtful_epoch: None,
+        log_start: Default::default(),
         elr: Vec::new(),
         last_known_elr: Vec::new(),
         directories: Vec::new(),

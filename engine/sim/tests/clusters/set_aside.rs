@@ -1,0 +1,229 @@
+//! Elections and quorum recoveries neither destroy the last copy of a record nor undo a deletion.
+
+use engine::base::{NodeId, Offset, Site, decide};
+use engine::record::{BatchHeader, Records, crc_matches, payload};
+use sim::node::log_dir_path;
+use wire::{ErrorCode, Message, Reader, alter_replica_log_dirs as alter, delete_records};
+
+use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
+use crate::metadata_faults::recover;
+use crate::short_logs::lose_journal_tail;
+use crate::txn_client::{create, replica};
+
+const TOPIC: &str = "orders";
+
+/// The values of the records that a machine has set aside.
+fn set_aside(cluster: &Cluster, machine: usize) -> Vec<String> {
+    let mut values = Vec::new();
+    let is_segment = |name: &str| name.starts_with("set-aside/") && name.ends_with(".log");
+    for (name, bytes) in cluster.universe.machine(machine).files(is_segment) {
+        let mut rest = &bytes[..];
+        while !rest.is_empty() {
+            let header = BatchHeader::peek(rest).expect("a batch header");
+            let (batch, after) = rest.split_at(header.total_bytes().expect("a batch length"));
+            assert!(crc_matches(batch), "{name} is corrupt");
+            for record in Records::of(header, &payload(batch, 1 << 20).expect("records")) {
+                let value = record.expect("a record").value.unwrap_or_default();
+                values.push(String::from_utf8_lossy(value).trim_end().to_owned());
+            }
+            rest = after;
+        }
+    }
+    values
+}
+
+fn counted_entries(cluster: &Cluster, machine: usize) -> u64 {
+    let cores = &cluster.nodes[machine].as_ref().expect("it runs").cores;
+    cores.iter().map(|core| core.shard.stats().set_aside_entries).sum()
+}
+
+/// Produces a record that spans several blocks.
+fn produce(cluster: &Cluster, value: &str) -> i64 {
+    cluster.produce(TOPIC, &format!("{value:9000}")).expect("an acknowledgement")
+}
+
+fn checkpoint(cluster: &Cluster, machine: usize) {
+    let (shard, _) = replica(cluster, machine, TOPIC);
+    let taken =
+        cluster.universe.run_until(machine, async move { shard.checkpointer().checkpoint_both().await });
+    assert_eq!(taken, Ok(true));
+}
+
+fn start_and_settle(cluster: &mut Cluster, machine: usize) {
+    cluster.start_some(vec![machine]);
+    cluster.universe.pass(WHOLE);
+}
+
+/// Makes a stopped broker copy the current metadata before it recovers its partitions.
+fn lose_metadata(cluster: &Cluster, machine: usize) {
+    cluster.universe.machine(machine).remove_file("meta/quorum");
+}
+
+/// Both replicas have two records. Machine 1 is down and has missed "third" and "fourth".
+fn with_lagging_replica() -> Cluster {
+    let mut cluster = Cluster::start(1);
+    create(&cluster, TOPIC, &[0, 1], &[("min.insync.replicas", "1")]);
+    assert_eq!(["first", "second"].map(|value| produce(&cluster, value)), [0, 1]);
+    cluster.kill(1);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(["third", "fourth"].map(|value| produce(&cluster, value)), [2, 3]);
+    cluster
+}
+
+fn elect_lagging_replica(cluster: &mut Cluster) {
+    cluster.kill(0);
+    cluster.start_some(vec![1]);
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.elect(2), ErrorCode::None);
+    cluster.universe.pass(SETTLED / 4);
+}
+
+#[test]
+fn a_confirmed_deletion_survives_the_election_of_a_replica_that_missed_it() {
+    for (offset, next) in [(1, 2), (3, 3)] {
+        let mut cluster = with_lagging_replica();
+        let error = cluster.ask(0, async move |connection| {
+            let partitions = vec![delete_records::Partition { partition_index: 0, offset }];
+            let topics = vec![delete_records::Topic { name: TOPIC, partitions }];
+            let request = delete_records::Request { topics, timeout_ms: 1_000 };
+            let bytes = connection.call(2, &request).await.expect("a response");
+            let response = delete_records::Response::decode(2, &mut Reader::new(&bytes)).expect("it parses");
+            response.topics[0].partitions[0].error_code
+        });
+        assert_eq!(error, ErrorCode::None);
+        elect_lagging_replica(&mut cluster);
+        assert_eq!(cluster.ends_on(1, TOPIC).expect("a replica").log_start, Offset(offset));
+        assert_eq!(produce(&cluster, "other"), next);
+        start_and_settle(&mut cluster, 0);
+        assert_eq!(cluster.ends_on(0, TOPIC), cluster.ends_on(1, TOPIC));
+    }
+}
+
+#[test]
+fn records_lost_in_an_unclean_election_are_kept_until_their_topic_is_deleted() {
+    let mut cluster = with_lagging_replica();
+    elect_lagging_replica(&mut cluster);
+    assert_eq!(["other", "other"].map(|value| produce(&cluster, value)), [2, 3]);
+    start_and_settle(&mut cluster, 0);
+    cluster.crash(0);
+    start_and_settle(&mut cluster, 0);
+    assert_eq!(set_aside(&cluster, 0), ["third", "fourth"]);
+    assert_eq!((cluster.in_sync(TOPIC), counted_entries(&cluster, 0)), (2, 1));
+    cluster.delete(1, TOPIC);
+    cluster.universe.pass(2 * WHOLE);
+    assert_eq!((set_aside(&cluster, 0), counted_entries(&cluster, 0)), (vec![], 0));
+}
+
+#[test]
+fn records_above_the_stored_high_watermark_are_kept_after_a_doubtful_election() {
+    let mut cluster = Cluster::start(2);
+    create(&cluster, TOPIC, &[0, 1], &[]);
+    assert_eq!(["old", "new"].map(|value| cluster.produce(TOPIC, value)), [Some(0), Some(1)]);
+    (0..2).for_each(|machine| cluster.kill(machine));
+    lose_journal_tail(&cluster, 0);
+    (0..2).for_each(|machine| start_and_settle(&mut cluster, machine));
+    assert_eq!(cluster.in_sync(TOPIC), 2);
+    assert_eq!(set_aside(&cluster, 1), ["new"]);
+}
+
+#[test]
+fn an_ordinary_failover_sets_nothing_aside() {
+    let mut cluster = Cluster::start(3);
+    create(&cluster, TOPIC, &[0, 1, 2], &[]);
+    produce(&cluster, "first");
+    (1..BROKERS).for_each(|machine| cluster.universe.net().block(0, machine, true));
+    cluster.send(TOPIC, 0, "never committed", 100);
+    let log_end = |cluster: &Cluster| cluster.ends_on(0, TOPIC).expect("a replica").log_end;
+    assert_eq!(log_end(&cluster), Offset(2));
+    cluster.crash(0);
+    cluster.universe.pass(SETTLED);
+    cluster.universe.net().heal();
+    start_and_settle(&mut cluster, 0);
+    assert_eq!((log_end(&cluster), counted_entries(&cluster, 0)), (Offset(1), 0));
+}
+
+#[test]
+fn a_replica_that_is_reassigned_after_an_unclean_election_is_kept() {
+    for finds_it_at_startup in [false, true] {
+        let mut cluster = with_lagging_replica();
+        elect_lagging_replica(&mut cluster);
+        assert_eq!(["other", "other"].map(|value| produce(&cluster, value)), [2, 3]);
+        assert_eq!(cluster.reassign(1, TOPIC, Some(&[1, 2])), ErrorCode::None);
+        cluster.universe.pass(SETTLED);
+        if finds_it_at_startup {
+            lose_metadata(&cluster, 0);
+        }
+        start_and_settle(&mut cluster, 0);
+        assert_eq!(set_aside(&cluster, 0), ["first", "second", "third", "fourth"]);
+    }
+}
+
+#[test]
+fn a_stray_replica_expires_only_once_a_leader_confirms_its_copy() {
+    let mut cluster = with_lagging_replica();
+    assert_eq!(cluster.reassign(0, TOPIC, Some(&[0])), ErrorCode::None);
+    cluster.universe.pass(SETTLED);
+    lose_metadata(&cluster, 1);
+    cluster.start_all();
+    cluster.kill(0);
+    cluster.universe.pass(WHOLE);
+    assert_eq!(set_aside(&cluster, 1), ["first", "second"]);
+    start_and_settle(&mut cluster, 0);
+    assert!(set_aside(&cluster, 1).is_empty());
+}
+
+#[test]
+fn a_topic_that_a_quorum_recovery_forgets_is_kept_with_its_journal_and_backlog() {
+    for (finds_it_at_startup, has_backlog) in [(false, true), (true, true), (true, false)] {
+        let mut cluster = Cluster::start(4);
+        decide(Some(Box::new(move |site| {
+            has_backlog && matches!(site, Site::DeferCopy | Site::HoldBackfill)
+        })));
+        cluster.kill(2);
+        cluster.universe.pass(SETTLED);
+        create(&cluster, TOPIC, &[1], &[]);
+        produce(&cluster, "first");
+        if has_backlog {
+            checkpoint(&cluster, 1);
+            assert!(replica(&cluster, 1, TOPIC).0.stats().backlog_bytes > 0);
+        }
+        produce(&cluster, "second");
+        (0..2).for_each(|machine| cluster.crash(machine));
+        recover(&cluster, 2, &[NodeId(1)]);
+        if finds_it_at_startup {
+            lose_metadata(&cluster, 1);
+        }
+        cluster.start_some(vec![1, 2]);
+        cluster.universe.pass(WHOLE);
+        cluster.crash(1);
+        decide(None);
+        assert_eq!(set_aside(&cluster, 1), ["first", "second"]);
+    }
+}
+
+#[test]
+fn a_replica_stays_online_if_a_quorum_recovery_undoes_its_move() {
+    let mut cluster = Cluster::with_log_dirs(5, BROKERS, 2);
+    create(&cluster, TOPIC, &[1], &[]);
+    produce(&cluster, "first");
+    checkpoint(&cluster, 1);
+    cluster.kill(2);
+    cluster.universe.pass(SETTLED);
+    let has_files =
+        |disk| cluster.universe.machine(1).log_dir(disk).has_file(|name| name.starts_with("topics/"));
+    let target = usize::from(has_files(0));
+    cluster.ask(1, async move |connection| {
+        let (path, topics) = (log_dir_path(target), vec![alter::Topic { name: TOPIC, partitions: vec![0] }]);
+        let request = alter::Request { dirs: vec![alter::Dir { path: &path, topics }] };
+        connection.call(2, &request).await.expect("a response");
+    });
+    cluster.universe.pass(SETTLED);
+    assert!(has_files(target) && !has_files(1 - target));
+    produce(&cluster, "second");
+    (0..2).for_each(|machine| cluster.crash(machine));
+    recover(&cluster, 2, &[NodeId(1)]);
+    lose_metadata(&cluster, 1);
+    cluster.start_some(vec![1, 2]);
+    cluster.universe.pass(SETTLED);
+    assert_eq!((cluster.consume(TOPIC).len(), produce(&cluster, "third")), (2, 2));
+}

@@ -1,0 +1,100 @@
+//! Holds back a truncation until the records that may have been acknowledged are set aside.
+//!
+//! The copy runs in its own task, so that other partitions keep replicating. The leader retries meanwhile.
+
+use std::rc::Rc;
+
+use super::state::Follower;
+use crate::base::{Bug, planted};
+use crate::controller::may_truncate_acknowledged;
+use crate::io::Runtime;
+use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
+use crate::replica::{ReplicateMode, ReplicatePartition};
+use crate::shard::{QuiesceError, SetAsideError};
+
+/// The progress of saving the end of one log.
+pub(super) enum TailCopy {
+    Running,
+    Complete(TailAtRisk),
+}
+
+/// The data that a truncation must not destroy.
+#[derive(PartialEq, Eq)]
+pub(super) struct TailAtRisk {
+    /// The truncated records. The range may be empty.
+    records: SetAsideManifest,
+    /// Whether the segments of a quarantined log may have further records that the leader lacks.
+    has_unrecovered: bool,
+}
+
+impl<R: Runtime> Follower<R> {
+    /// Whether the truncation that `request` demands may proceed. If not, a copy is running.
+    pub(super) fn is_tail_safe(self: &Rc<Self>, request: &ReplicatePartition) -> bool {
+        if let Some(TailCopy::Running) = self.tail_copies.borrow().get(&request.key) {
+            return false;
+        }
+        let previous = self.tail_copies.borrow_mut().remove(&request.key);
+        let Some(tail) = self.tail_at_risk(request) else { return true };
+        if matches!(previous, Some(TailCopy::Complete(saved)) if saved == tail) {
+            return true;
+        }
+        self.tail_copies.borrow_mut().insert(request.key, TailCopy::Running);
+        self.context.runtime.spawn(self.clone().run_tail_copy(tail));
+        false
+    }
+
+    fn tail_at_risk(&self, request: &ReplicatePartition) -> Option<TailAtRisk> {
+        let ReplicatePartition { key, from, previous_epoch, .. } = *request;
+        let catalog = self.context.catalog();
+        let state = catalog.image().partition(key)?;
+        let log = self.shard.set_aside().describe(key, SetAsideReason::Truncated)?;
+        if !may_truncate_acknowledged(catalog.image(), state, log.last_epoch)
+            || planted(Bug::TruncateLastCopy)
+        {
+            return None;
+        }
+        let kept_end = match request.mode {
+            ReplicateMode::Reset if from == log.end => log.end,
+            ReplicateMode::Reset => log.first,
+            _ => self.shard.replica_log().follower_truncation_offset(key, previous_epoch, from),
+        };
+        // After an unclean election, the leader's retention may have deleted other records at the same offsets.
+        let is_unclean = state.unclean_epoch > Some(log.last_epoch);
+        let first = kept_end.max(if is_unclean { state.log_start } else { request.log_start });
+        let has_unrecovered = is_unclean && self.shard.replica_log().is_quarantined(key);
+        let records = SetAsideManifest { first, ..log };
+        (first < records.end || has_unrecovered).then_some(TailAtRisk { records, has_unrecovered })
+    }
+
+    async fn run_tail_copy(self: Rc<Self>, tail: TailAtRisk) {
+        let key = tail.records.key;
+        let Err(error) = self.copy_tail(&tail).await else {
+            self.tail_copies.borrow_mut().insert(key, TailCopy::Complete(tail));
+            return;
+        };
+        if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+            tracing::warn!(
+                topic = tail.records.topic,
+                partition = %key,
+                %error,
+                suppressed,
+                "failed to set records aside before a truncation; the replica stays out of the ISR until a retry succeeds"
+            );
+        }
+        self.tail_copies.borrow_mut().remove(&key);
+    }
+
+    async fn copy_tail(&self, tail: &TailAtRisk) -> Result<(), SetAsideError> {
+        self.shard
+            .until_durable(self.shard.journal().last_ticket())
+            .await
+            .map_err(|_| QuiesceError::Offline)?;
+        if tail.has_unrecovered {
+            self.shard.set_aside().keep_unrecovered(tail.records.key).await?;
+        }
+        if tail.records.first < tail.records.end {
+            self.shard.set_aside().copy_records(&tail.records).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,91 @@
+//! Sets aside a replica that the metadata has stopped assigning to this broker, unless the others have its records.
+//!
+//! The shard hosts the replica until its files have moved, so after a crash recovery finds it and sets it aside.
+
+use std::rc::Rc;
+
+use super::remove_replica::RETRY_BACKOFF;
+use super::state::PartitionMover;
+use crate::base::{LeaderEpoch, Offset, PartitionKey};
+use crate::controller::{is_quorum_recovery, leader_may_lack};
+use crate::io::Runtime;
+use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
+use crate::metadata::Image;
+use crate::shard::{QuiesceError, QuiescedPartition, SetAsideError};
+
+const UNKNOWN_EPOCH: LeaderEpoch = LeaderEpoch(-1);
+
+impl<R: Runtime> PartitionMover<R> {
+    /// Starts removing a replica that `old` assigns to this core and `new` does not.
+    pub(in crate::node) fn retire_replica(self: &Rc<Self>, key: PartitionKey, old: &Image, new: &Image) {
+        let Some(reason) = self.reason_to_keep(key, old, new) else { return self.start_replica_removal(key) };
+        if self.replicas.begin_retirement(key) {
+            self.context.runtime.spawn(self.clone().set_aside_and_remove(key, reason));
+        }
+    }
+
+    fn reason_to_keep(&self, key: PartitionKey, old: &Image, new: &Image) -> Option<SetAsideReason> {
+        let (before, log) = (old.partition(key)?, self.shard.replica_log().replica_offsets(key)?);
+        let Some(after) = new.partition(key) else { return Some(SetAsideReason::Orphaned) };
+        // Such a log is a prefix of the leader's, however old its last record is.
+        let node = self.context.node.id;
+        let was_following = (before.isr.contains(&node) || before.adding().contains(&node))
+            && before.last_risky_election() == after.last_risky_election();
+        let is_at_risk = is_quorum_recovery(old.position().index, new.position().index)
+            || !was_following && leader_may_lack(after, log.last_epoch);
+        is_at_risk.then_some(SetAsideReason::Reassigned)
+    }
+
+    async fn set_aside_and_remove(self: Rc<Self>, key: PartitionKey, reason: SetAsideReason) {
+        let quiesced = loop {
+            match self.set_aside_replica(key, reason).await {
+                Ok(quiesced) => break quiesced,
+                Err(SetAsideError::Unavailable(QuiesceError::UnknownPartition)) => break None,
+                Err(_) if self.context.is_stopping() => return,
+                Err(error) => {
+                    if let Some(suppressed) = self.context.log_limiter.admit(self.context.monotonic()) {
+                        let topic = self.context.topic_name(key);
+                        tracing::warn!(topic, partition = %key, %error, suppressed, "failed to set a stray replica aside; retrying");
+                    }
+                }
+            }
+            self.context.runtime.sleep(RETRY_BACKOFF).await;
+        };
+        self.replicas.end_retirement(key);
+        self.start_replica_removal(key);
+        if let Some(quiesced) = quiesced {
+            self.shard.host().release(quiesced);
+        }
+    }
+
+    async fn set_aside_replica(
+        &self,
+        key: PartitionKey,
+        reason: SetAsideReason,
+    ) -> Result<Option<QuiescedPartition>, SetAsideError> {
+        if reason == SetAsideReason::Unrecovered {
+            let (topic, first) = (self.context.topic_name(key).unwrap_or_default(), Offset::ZERO);
+            let manifest =
+                SetAsideManifest { reason, topic, key, first, end: first, last_epoch: UNKNOWN_EPOCH };
+            self.shard.set_aside().move_files(&manifest).await?;
+            return Ok(None);
+        }
+        let quiesced = self.shard.host().quiesce_for_removal(key).await?;
+        let moved = self.shard.set_aside().move_replica(key, reason).await;
+        moved.inspect_err(|_| self.shard.host().release(quiesced))?;
+        Ok(Some(quiesced))
+    }
+
+    /// Starts removing files that no checkpoint describes. They are normally left over from a removal or an interrupted
+    /// move, but are set aside if the replica was reassigned and the partition may ever have lost records.
+    pub(super) fn retire_leftovers(self: &Rc<Self>, key: PartitionKey) {
+        let is_at_risk = self.context.catalog().image().partition(key).is_some_and(|state| {
+            !state.replicas.contains(&self.context.node.id) && leader_may_lack(state, UNKNOWN_EPOCH)
+        });
+        if !is_at_risk || self.is_being_removed(key) {
+            self.start_replica_removal(key);
+        } else if self.replicas.begin_retirement(key) {
+            self.context.runtime.spawn(self.clone().set_aside_and_remove(key, SetAsideReason::Unrecovered));
+        }
+    }
+}

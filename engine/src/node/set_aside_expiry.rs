@@ -1,0 +1,81 @@
+//! Counts the set-aside entries of a log directory, and deletes those that are confirmed to be redundant.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::core::Core;
+use crate::base::{CoreId, TopicId};
+use crate::controller::{LogReport, is_quorum_recovery, leader_may_lack};
+use crate::io::{DiskResult, Runtime};
+use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
+use crate::metadata::{Image, PartitionState};
+
+/// The directory is polled because operators remove entries while the broker runs.
+const SCAN_INTERVAL: Duration = Duration::from_secs(10);
+
+impl<R: Runtime> Core<R> {
+    /// Runs on one core of each log directory until its task is cancelled. `previous` is the metadata from before the
+    /// broker caught up with its cluster.
+    pub(super) async fn expire_set_aside(self: Rc<Self>, mut previous: Image) {
+        let mut has_warned = false;
+        loop {
+            let current = self.catalog().image().clone();
+            // A topic that was never seen, or that a quorum recovery forgot, is absent without having been deleted.
+            let is_deleted = |topic| {
+                previous.topic_by_id(topic).is_some()
+                    && current.topic_by_id(topic).is_none()
+                    && !is_quorum_recovery(previous.position().index, current.position().index)
+            };
+            match self.expire_entries(is_deleted).await {
+                Ok(()) => (previous, has_warned) = (current, false),
+                Err(error) if !std::mem::replace(&mut has_warned, true) => {
+                    tracing::warn!(%error, "failed to check the records that were set aside; retrying");
+                }
+                Err(_) => {}
+            }
+            self.runtime.sleep(SCAN_INTERVAL).await;
+        }
+    }
+
+    async fn expire_entries(self: &Rc<Self>, is_deleted: impl Fn(TopicId) -> bool) -> DiskResult<()> {
+        let entries = self.shard.set_aside().scan().await?;
+        if entries.is_empty() || self.node.read_only || self.context.is_stopping() {
+            return Ok(());
+        }
+        let image = self.catalog().image().clone();
+        // Until the broker has registered, its metadata may be stale.
+        let is_current =
+            !self.node.has_peers(&image) || image.incarnation(self.node.id) == Some(self.node.incarnation);
+        let keys: BTreeSet<_> =
+            entries.iter().filter(|_| is_current).map(|(_, manifest)| manifest.key).collect();
+        let leaders: Vec<_> =
+            keys.into_iter().filter_map(|key| Some((key, vec![image.partition(key)?.leader?]))).collect();
+        let query = move |core: Rc<Self>| async move { core.controller().query_logs(&leaders).await };
+        let logs = self.call(CoreId(0), query).await;
+        for (directory, manifest) in entries {
+            let has_copy = image.partition(manifest.key).is_some_and(|state| {
+                let log = state.leader.and_then(|leader| logs.get(&(manifest.key, leader)));
+                log.is_some_and(|log| leader_has_copy(&manifest, state, log))
+            });
+            if has_copy || is_deleted(manifest.key.topic) {
+                self.shard.set_aside().remove(&directory).await?;
+                let cause = if has_copy { "the leader has them" } else { "their topic was deleted" };
+                tracing::info!(topic = manifest.topic, partition = %manifest.key, %directory, "deleted set-aside records: {cause}");
+            }
+        }
+        Ok(())
+    }
+}
+
+fn leader_has_copy(manifest: &SetAsideManifest, state: &PartitionState, leader: &LogReport) -> bool {
+    // Two logs that end in the same epoch are both prefixes of the log of that epoch's leader.
+    let is_same_epoch = leader.last_epoch == manifest.last_epoch;
+    let is_same_history = match manifest.reason {
+        SetAsideReason::Truncated => is_same_epoch,
+        SetAsideReason::Reassigned => is_same_epoch || !leader_may_lack(state, manifest.last_epoch),
+        // A partition that is created again reuses the epochs of the orphan.
+        SetAsideReason::Orphaned | SetAsideReason::Unrecovered => false,
+    };
+    is_same_history && leader.leader_epoch == state.leader_epoch && leader.has_committed(manifest.end)
+}
