@@ -15,8 +15,9 @@ use std::rc::Rc;
 
 use super::state::ReplicaRepair;
 use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
-use crate::controller::ReplicaRebuild;
+use crate::controller::{ReplicaRebuild, leader_may_lack};
 use crate::io::Runtime;
+use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
 use crate::metadata::MetadataRecord;
 use crate::node::catalog::Catalog;
 use crate::node::peers::queues::PeerCore;
@@ -225,12 +226,30 @@ impl<R: Runtime> ReplicaRepair<R> {
         });
     }
 
+    /// The records of an out-of-sync replica that even an intact leader may lack.
+    fn records_at_risk(&self, key: PartitionKey) -> Option<SetAsideManifest> {
+        let catalog = self.context.catalog();
+        let state =
+            catalog.image().partition(key).filter(|state| !state.isr.contains(&self.context.node.id))?;
+        let log = self.shard.set_aside().describe(key, SetAsideReason::Truncated)?;
+        // An unclean election resets the high watermark, so the whole log is then at risk.
+        let first = self.shard.replica_log().committed_end(key).max(state.log_start);
+        (first < log.end && leader_may_lack(state, log.last_epoch))
+            .then_some(SetAsideManifest { first, ..log })
+    }
+
     async fn discard_replica(
         self: &Rc<Self>,
         key: PartitionKey,
         epoch: LeaderEpoch,
         cause: RebuildCause,
     ) -> Result<(), String> {
+        // The leader has already compared a stale log with its own.
+        if let Some(records) =
+            self.records_at_risk(key).filter(|_| !matches!(cause, RebuildCause::Stale { .. }))
+        {
+            self.shard.set_aside().copy_records(&records).await.map_err(|error| error.to_string())?;
+        }
         let (start, reason) = match cause {
             RebuildCause::Stale { leader_log_start } => {
                 (leader_log_start, "it may have missed tombstones or transaction markers")

@@ -2,7 +2,7 @@
 
 use super::state::{SetAside, SetAsideError, log_entry};
 use crate::base::{Offset, PartitionKey};
-use crate::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
+use crate::io::{BLOCK, Disk, DiskError, DiskFault, FileName, IO_BYTES_MAX, Open};
 use crate::log::names::{DELETED_SUFFIX, SegmentFile};
 use crate::log::set_aside::{MANIFEST_FILE, SetAsideManifest, SetAsideReason};
 use crate::record::BatchHeader;
@@ -24,6 +24,9 @@ impl<D: Disk> SetAside<D> {
         let mut next = manifest.first;
         while next < manifest.end {
             self.copy_file(manifest, &mut next).await?;
+        }
+        if disk.list(&dir).await?.is_empty() {
+            return Ok(disk.remove(&dir).await?);
         }
         self.finish_entry(manifest, &dir).await
     }
@@ -54,19 +57,31 @@ impl<D: Disk> SetAside<D> {
         out: &mut Vec<u8>,
     ) -> Result<Offset, SetAsideError> {
         let (reader, key) = (ReaderKind::Replica(manifest.end), manifest.key);
-        match self.reader.read_as(reader, key, from, (IO_BYTES_MAX, true)).await {
+        let error = match self.reader.read_as(reader, key, from, (IO_BYTES_MAX, true)).await {
             Ok(fetched) if fetched.next > from => {
                 fetched.slices.iter().for_each(|slice| out.extend_from_slice(slice));
-                Ok(fetched.next)
+                return Ok(fetched.next);
             }
-            Ok(_) => Err(SetAsideError::Changed),
-            Err(FetchError::OutOfRange(bounds)) if bounds.log_start > from => Ok(bounds.log_start),
-            Err(error @ FetchError::Quarantined(range)) => {
-                tracing::error!(topic = manifest.topic, partition = %key, %error, "corrupt records cannot be set aside; skipping them");
-                Ok(range.end)
+            Ok(_) => return Err(SetAsideError::Changed),
+            Err(error) => error,
+        };
+        let next = match error {
+            FetchError::OutOfRange(bounds) if bounds.log_start > from => return Ok(bounds.log_start),
+            FetchError::Quarantined(range) => range.end,
+            // A replica with missing files quarantines no ranges.
+            FetchError::Corrupt(_) | FetchError::Disk(DiskError { fault: DiskFault::NotFound, .. }) => {
+                let partition = self.table.hosted(key)?;
+                partition
+                    .written
+                    .iter()
+                    .map(|segment| segment.base)
+                    .find(|base| *base > from)
+                    .unwrap_or(manifest.end)
             }
-            Err(error) => Err(error.into()),
-        }
+            error => return Err(error.into()),
+        };
+        tracing::error!(topic = manifest.topic, partition = %key, from = from.0, next = next.0, %error, "unreadable records cannot be set aside; skipping them");
+        Ok(next)
     }
 
     /// Saves the segment data beyond the end of a quarantined log, which lifting the quarantine would delete.
