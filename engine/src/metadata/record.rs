@@ -42,7 +42,8 @@
 //! where nothing is under way, and then {i32 leader epoch}. Version 4 is for a partition with eligible leader replicas: as version 3,
 //! with −1 for no unclean election, and then {list of i32 ELR, list of i32 last known ELR}.
 //! Version 5 is for a partition with recorded log directories: as version 4, and then a list of {i32 node, uuid directory,
-//! u64 move ID}.
+//! u64 move ID}. Version 6 is for a partition with absent replicas: as version 5, and then a list of {uuid directory, i32 node,
+//! uuid incarnation, u64 metadata index, u8 was eligible}.
 //! Version 7 is for a partition that had a doubtful election or a DeleteRecords: as version 6, and then {i32 leader epoch or −1,
 //! i64 log start offset}. All others are written as version 1.
 
@@ -51,6 +52,7 @@ use std::sync::Arc;
 use auth::scram::Credential;
 use uuid::Uuid;
 
+use super::absent_replica::{put_absent_replicas, take_absent_replicas};
 use super::access::{
     Acl, CredentialKey, QuotaEntity, QuotaValue, put_acl, put_amount, put_credential, put_credential_key,
     put_entity, take_acl, take_amount, take_credential, take_credential_key, take_entity,
@@ -84,6 +86,9 @@ const VERSION_OF_ELR: u8 = 4;
 
 /// The version of a partition with recorded log directories.
 const VERSION_OF_DIRECTORIES: u8 = 5;
+
+/// The version of a partition with absent replicas.
+const VERSION_OF_ABSENT: u8 = 6;
 
 /// The version of a partition that had a doubtful election or a DeleteRecords.
 const VERSION_OF_LOG_START: u8 = 7;
@@ -162,7 +167,7 @@ impl MetadataRecord {
             MetadataRecord::ClientMetricsSet { .. } | MetadataRecord::ClientMetricsRemoved { .. } => {
                 SHARE_GROUPS_LEVEL
             }
-            _ if self.version() > VERSION_OF_DIRECTORIES => RECOVERY_LEVEL,
+            _ if self.version() >= VERSION_OF_ABSENT => RECOVERY_LEVEL,
             _ if self.version() == VERSION_OF_DIRECTORIES => DIRECTORIES_LEVEL,
             _ if self.version() == VERSION_OF_ELR => ELR_LEVEL,
             // Older brokers can read this record, but would place replicas on the controller.
@@ -358,6 +363,7 @@ impl MetadataRecord {
             MetadataRecord::PartitionCreated { state, .. }
             | MetadataRecord::PartitionChanged { state, .. } => match state {
                 _ if state.doubtful_epoch.is_some() || state.log_start > Offset::ZERO => VERSION_OF_LOG_START,
+                _ if !state.absent.is_empty() => VERSION_OF_ABSENT,
                 _ if !state.directories.is_empty() => VERSION_OF_DIRECTORIES,
                 _ if state.holds_high_watermark() => VERSION_OF_ELR,
                 PartitionState { unclean_epoch: Some(_), .. } => VERSION_OF_LOSSES,
@@ -427,6 +433,9 @@ fn put_state(out: &mut Vec<u8>, state: &PartitionState, version: u8) {
     if version >= VERSION_OF_DIRECTORIES {
         put_replica_directories(out, &state.directories);
     }
+    if version >= VERSION_OF_ABSENT {
+        put_absent_replicas(out, &state.absent);
+    }
     if version >= VERSION_OF_LOG_START {
         out.extend_from_slice(&state.doubtful_epoch.map_or(-1, |epoch| epoch.0).to_be_bytes());
         out.extend_from_slice(&state.log_start.0.to_be_bytes());
@@ -463,6 +472,7 @@ fn take_state(r: &mut Reader<'_>, version: u8) -> Result<PartitionState, Malform
         } else {
             Vec::new()
         },
+        absent: if version >= VERSION_OF_ABSENT { take_absent_replicas(r)? } else { Vec::new() },
         doubtful_epoch: match version {
             VERSION_OF_LOG_START.. => Some(LeaderEpoch(r.i32()?)).filter(|epoch| epoch.0 != -1),
             _ => None,

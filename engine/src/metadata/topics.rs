@@ -225,6 +225,7 @@ mod tests {
             log_start: Default::default(),
             elr: Vec::new(),
             last_known_elr: Vec::new(),
+            absent: Vec::new(),
             directories: Vec::new(),
         }
     }

@@ -33,6 +33,7 @@ fn state(partition_epoch: i32) -> PartitionState {
         log_start: Default::default(),
         elr: Vec::new(),
         last_known_elr: Vec::new(),
+        absent: Vec::new(),
         directories: Vec::new(),
     }
 }

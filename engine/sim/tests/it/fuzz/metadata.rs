@@ -24,6 +24,7 @@ pub(super) fn records() -> Vec<MetadataRecord> {
         log_start: Default::default(),
         elr: Vec::new(),
         last_known_elr: Vec::new(),
+        absent: Vec::new(),
         directories: Vec::new(),
     };
     let unclean_epoch = Some(LeaderEpoch(4));
