@@ -97,3 +97,10 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.group }} lags by {{ $value | humanizeDuration }} on topic {{ $labels.topic }}"
           description: "Run ringlog group describe {{ $labels.group }} to see the lagging partitions and their consumers."
+      - alert: RinglogGroupLagIncomplete
+        expr: ringlog_group_live_offsets_left_out > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Broker {{ $labels.instance }} omits the lag of groups that have members"
+          description: "RinglogGroupBehind cannot fire for them. Run ringlog group describe to see their lag, and add brokers to spread the groups."

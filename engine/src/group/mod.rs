@@ -22,6 +22,7 @@
 //! | `state`, `member`, `classic` | a classic group, its states and its members |
 //! | `join`, `sync`, `leave` | JoinGroup, SyncGroup, Heartbeat and LeaveGroup (KIP-345, KIP-394, KIP-814) |
 //! | `offsets` | committed offsets |
+//! | `activity` | ranks groups for the lag metrics |
 //! | `pending_offsets`, `transactions` | transactional offset commits and their completion |
 //! | `timers` | deadlines, which exclude any time that the broker was stalled |
 //! | `stored` | encodes groups and offsets as records |
@@ -42,6 +43,7 @@
 //! - An offset commit is acknowledged only after its record is durable.
 //! - A restart loses only state that was never acknowledged.
 
+mod activity;
 mod bridge;
 mod change;
 mod classic;
@@ -72,6 +74,7 @@ mod sync;
 mod timers;
 mod transactions;
 
+pub use activity::GroupActivity;
 pub use coordinator::{Coordinator, ReplayOutcome, partition_of};
 pub(crate) use limits::GROUP_ID_BYTES_MAX;
 pub use request::{

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use engine::group::GroupActivity;
 use engine::node::limits::{GROUP_SERIES_BYTES_MAX, GROUP_SERIES_MAX};
 use engine::node::{CommitLag, GroupLag, TopicLag};
 use engine::telemetry::escape_label;
@@ -11,8 +12,8 @@ use super::core_metrics::family;
 /// Renders the lag metrics. `now_ms` is the Unix time.
 pub(super) fn render<'a>(out: &mut String, cores: impl Iterator<Item = &'a GroupLag> + Clone, now_ms: i64) {
     let mut topics: Vec<&TopicLag> = cores.clone().flat_map(|lag| &lag.topics).collect();
-    // A stable order makes every scrape omit the same series.
-    topics.sort_unstable_by_key(|lag| (&lag.group, &lag.topic));
+    // A stable order makes every scrape omit the same series: those of the least active groups.
+    topics.sort_unstable_by_key(|lag| (lag.activity, &lag.group, &lag.topic));
 
     let all_commits = topics.iter().flat_map(|&lag| lag.commits.iter().map(move |commit| (lag, commit)));
     let commits: Vec<(String, &CommitLag)> = within_limits(all_commits.clone())
@@ -44,6 +45,13 @@ pub(super) fn render<'a>(out: &mut String, cores: impl Iterator<Item = &'a Group
     gauge(out, "group_topic_lag_seconds", doc, &totals, |lag| lag.age_ms(now_ms).map(seconds));
     let doc = "Partitions missing from the group's lag because no in-sync replica could be queried.";
     gauge(out, "group_lag_unknown_partitions", doc, &totals, |lag| Some(lag.unknown()));
+
+    let live = topics[totals.len()..].iter().filter(|lag| lag.activity == GroupActivity::HasMembers);
+    let live_left_out: u64 =
+        live.map(|lag| lag.commits.len() as u64).chain(cores.clone().map(|lag| lag.omitted_live)).sum();
+    let doc = "Committed offsets of groups with members that are missing from the lag totals.";
+    family(out, "group_live_offsets_left_out", "gauge", doc);
+    let _ = writeln!(out, "ringlog_group_live_offsets_left_out{{}} {live_left_out}");
 
     let left_out = cores.map(|lag| lag.omitted).sum::<u64>() + (all_commits.count() - commits.len()) as u64;
     family(out, "group_series_left_out", "gauge", "Committed offsets omitted because of the series limit.");
@@ -94,9 +102,14 @@ mod tests {
             first_unread_ms,
         };
         let commits = (0..).zip(lags).map(commit).collect();
-        let topics = vec![TopicLag { group: group.to_owned(), topic: "t".to_owned(), commits }];
+        let topics = vec![TopicLag {
+            group: group.to_owned(),
+            activity: GroupActivity::Idle,
+            topic: "t".to_owned(),
+            commits,
+        }];
         let mut out = String::new();
-        render(&mut out, [&GroupLag { topics, omitted }].into_iter(), 10_000);
+        render(&mut out, [&GroupLag { topics, omitted, omitted_live: 0 }].into_iter(), 10_000);
         out
     }
 
@@ -118,6 +131,27 @@ mod tests {
         assert!(values(&page("g", &[(None, None)], 0), "group_topic_lag").is_empty());
         let ageless = page("g", &[(Some(0), None), (Some(4), None)], 0);
         assert!(values(&ageless, "group_topic_lag_seconds").is_empty());
+    }
+
+    #[test]
+    fn abandoned_groups_do_not_hide_a_live_one() {
+        let commit =
+            CommitLag { partition: 0, committed: 7, share_state: None, lag: Some(3), first_unread_ms: None };
+        let lag = |group, activity| TopicLag {
+            group,
+            activity,
+            topic: "t".to_owned(),
+            commits: vec![commit.clone()],
+        };
+        for (others, series, left_out) in [(GroupActivity::Idle, 4, "0"), (GroupActivity::HasMembers, 0, "1")]
+        {
+            let mut topics: Vec<_> = (0..GROUP_SERIES_MAX).map(|n| lag(format!("app-{n}"), others)).collect();
+            topics.push(lag("live".to_owned(), GroupActivity::HasMembers));
+            let mut page = String::new();
+            render(&mut page, [&GroupLag { topics, ..GroupLag::default() }].into_iter(), 0);
+            assert_eq!(page.matches("group=\"live\"").count(), series);
+            assert_eq!(values(&page, "group_live_offsets_left_out"), [left_out]);
+        }
     }
 
     #[test]

@@ -13,17 +13,15 @@ use std::rc::Rc;
 
 use futures_util::future::join_all;
 
-use super::lag_report::{CommitLag, GroupLag, TopicLag};
+use super::lag_report::{CommitLag, GroupLag};
+use super::lag_selection::LagSelection;
 use super::run::Groups;
 use crate::base::{CoreId, NodeId, Offset, PartitionKey};
 use crate::io::Runtime;
-use crate::node::limits::{
-    GROUP_SERIES_BYTES_MAX, LAG_COLD_READS_MAX, LAG_OFFSETS_MAX, LAG_QUERY_PARTITIONS_MAX, LAG_QUERY_TIMEOUT,
-};
+use crate::node::limits::{LAG_COLD_READS_MAX, LAG_QUERY_PARTITIONS_MAX, LAG_QUERY_TIMEOUT};
 use crate::node::peers::lag_query::{FirstUnread, LagQuery, LagResult};
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
-use crate::share::ShareSnapshot;
 
 /// Caches the first unread record's timestamp between scrapes, by partition and committed offset.
 #[derive(Default, Debug)]
@@ -99,42 +97,36 @@ impl<R: Runtime> Groups<R> {
 
     /// Lists the committed offsets and share start offsets, up to the limits of one scrape, without their lag.
     async fn list_committed_offsets(&self, is_wanted: impl Fn(&str, &str) -> bool) -> GroupLag {
-        let mut report = GroupLag::default();
-        let (mut offsets, mut name_bytes) = (0, 0);
-        let mut add = |(group, topic, partition, committed): (&str, &str, i32, i64),
-                       snapshot: Option<&ShareSnapshot>| {
-            if !is_wanted(group, topic) {
-                return;
-            }
-            let current = report.topics.last_mut().filter(|last| last.group == group && last.topic == topic);
-            offsets += 1;
-            name_bytes += if current.is_none() { group.len() + topic.len() } else { 0 };
-            let share_state = snapshot.cloned().map(Box::new);
-            let commit = CommitLag { partition, committed, share_state, lag: None, first_unread_ms: None };
-            match current {
-                _ if offsets > LAG_OFFSETS_MAX || name_bytes > GROUP_SERIES_BYTES_MAX => report.omitted += 1,
-                Some(current) => current.commits.push(commit),
-                None => report.topics.push(TopicLag {
-                    group: group.into(),
-                    topic: topic.into(),
-                    commits: vec![commit],
-                }),
-            }
-        };
-        let catalog = self.context.catalog();
+        let mut selection = LagSelection::default();
+        let (catalog, now) = (self.context.catalog(), self.context.runtime.now().wall);
         for host in self.coordinators.partitions() {
             let work = self.context.begin_work();
             // A coordinator that is still loading is reported in a later scrape.
             let _ = self.coordinators.inspect(host, |coordinator| {
-                coordinator.committed().for_each(|commit| add(commit, None));
-                for (group, key, snapshot) in coordinator.share_snapshots() {
-                    let Some(topic) = catalog.image().topic_by_id(key.topic) else { continue };
-                    add((group, &topic.name, key.index, snapshot.start_offset().0), Some(snapshot));
+                let shares = coordinator.share_snapshots().filter_map(|(group, key, snapshot)| {
+                    let topic = catalog.image().topic_by_id(key.topic)?.name.as_str();
+                    Some(((group, topic, key.index, snapshot.start_offset().0), Some(snapshot)))
+                });
+                let all = coordinator.committed().map(|commit| (commit, None)).chain(shares);
+                let mut previous = None;
+                for ((group, topic, partition, committed), snapshot) in all {
+                    if !is_wanted(group, topic) {
+                        continue;
+                    }
+                    let activity = match previous {
+                        Some((name, activity)) if name == group => activity,
+                        _ => coordinator.activity(group, now),
+                    };
+                    previous = Some((group, activity));
+                    let share_state = snapshot.cloned().map(Box::new);
+                    let commit =
+                        CommitLag { partition, committed, share_state, lag: None, first_unread_ms: None };
+                    selection.add(group, activity, topic, commit);
                 }
             });
             self.context.end_work(work).await;
         }
-        report
+        selection.finish()
     }
 
     async fn plan_lag_queries<'a>(

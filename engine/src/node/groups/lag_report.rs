@@ -1,5 +1,6 @@
 //! The results of a consumer lag computation.
 
+use crate::group::GroupActivity;
 use crate::share::ShareSnapshot;
 
 /// A group's committed offset and lag in one partition.
@@ -30,6 +31,8 @@ impl CommitLag {
 pub struct TopicLag {
     /// The group.
     pub group: String,
+    /// How much the group is in use.
+    pub activity: GroupActivity,
     /// The topic.
     pub topic: String,
     /// The committed offsets, in partition order.
@@ -68,4 +71,6 @@ pub struct GroupLag {
     pub topics: Vec<TopicLag>,
     /// The number of committed offsets omitted because of the [limits](crate::node::limits::LAG_OFFSETS_MAX).
     pub omitted: u64,
+    /// Those of `omitted` that belong to groups with members.
+    pub omitted_live: u64,
 }
