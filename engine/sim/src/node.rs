@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use engine::base::{CoreId, Signal};
 use engine::config::{BrokerSettings, Layer, Listener, Origin};
+use engine::controller::BootstrapUsers;
 use engine::io::DiskResult;
-use engine::metadata::Credentials;
 use engine::node::{
     Booted, Client, ClientSecurity, CloseReason, ClusterArgs, Core, CoreArgs, CoreSizes, DirectoryStatus,
     FrameOutcome, LastWrite, LogDir, MigratingConnection, Outbox, OutboxSocket, PeerSetup,
@@ -206,7 +206,7 @@ impl SimNode {
         });
         drop(boot_network);
         let started =
-            start_cores(&cores, &setup, cluster, deleted, &Credentials::default(), pending::<()>()).await;
+            start_cores(&cores, &setup, cluster, deleted, &BootstrapUsers::default(), pending::<()>()).await;
         let jobs = started.map_err(|e| e.to_string())?;
         Ok(SimNode { world: world.clone(), cores, jobs: RefCell::new(jobs), lines })
     }

@@ -13,6 +13,7 @@
 //! | `start`, `membership`, `unregister` | broker registration, fencing and removal |
 //! | `isr`, `eligible` | the ISR and the eligible leader replicas (ELR) |
 //! | `elect`, `successors`, `longest_log`, `unclean` | partition leader elections |
+//! | `bootstrap_users` | SCRAM users that are created at startup |
 //! | `maintenance` | brokers that avoid leadership |
 //! | `data_loss`, `quarantine`, `rebuild` | replicas that are incomplete or corrupt |
 //! | `voters`, `lost_quorum`, `version` | the voter set, quorum recovery and the metadata version |
@@ -23,6 +24,7 @@
 //! - Names and settings in records are validated and limited in length.
 
 pub mod balance;
+mod bootstrap_users;
 mod configs;
 mod create;
 mod create_partitions;
@@ -53,6 +55,7 @@ mod unregister;
 mod version;
 mod voters;
 
+pub use bootstrap_users::BootstrapUsers;
 pub use configs::{AlterConfigs, AlterTarget, Alteration, alter_configs};
 pub use create::{CreateTopic, CreatedTopic, create_topics};
 pub use create_partitions::{NewPartitions, add_partitions};

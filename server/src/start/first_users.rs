@@ -1,47 +1,67 @@
-//! `first_users`: SCRAM users that `ringlog cluster init` leaves in a data directory, as the records of one metadata entry. The next
-//! start adds those that the cluster does not have and removes the file, so a user that is deleted later stays deleted.
+//! Queues [`BootstrapUsers`] in a data directory, as the records of one metadata entry per file. The next start offers
+//! them to the cluster and removes the files.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use engine::controller::BootstrapUsers;
 use engine::metadata::{Credentials, EncodedEntry, MetadataRecord, Position, encode_records};
 
 use super::error::StartError;
 
-const FILE: &str = "first_users";
+const ADDED_FILE: &str = "first_users";
 
-/// Leaves these users for the next start, beside those that wait already.
+/// A separate file, because an earlier release would create every user in [`ADDED_FILE`].
+const INITIAL_FILE: &str = "initial_users";
+
+/// Queues users for the next start, in addition to those already queued.
 ///
 /// # Errors
-/// The file system's.
-pub fn leave_first_users(data: &Path, users: Credentials) -> io::Result<()> {
+/// Fails if the files cannot be read or written.
+pub fn leave_first_users(data: &Path, users: BootstrapUsers) -> io::Result<()> {
+    append(data, INITIAL_FILE, users.initial)?;
+    append(data, ADDED_FILE, users.added)
+}
+
+fn append(data: &Path, name: &str, users: Credentials) -> io::Result<()> {
+    if users.is_empty() {
+        return Ok(());
+    }
     fs::create_dir_all(data)?;
-    let all = read(data)?.into_iter().chain(users);
+    let mut all = read_file(&data.join(name))?;
+    all.extend(users);
     let records: Vec<_> =
-        all.map(|(key, credential)| MetadataRecord::CredentialSet { key, credential }).collect();
-    let temporary = data.join(FILE).with_extension("new");
+        all.into_iter().map(|(key, credential)| MetadataRecord::CredentialSet { key, credential }).collect();
+    let temporary = data.join(name).with_extension("new");
     let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
     file.write_all(&encode_records(&records))?;
     file.sync_all()?;
-    fs::rename(temporary, data.join(FILE))?;
+    fs::rename(temporary, data.join(name))?;
     File::open(data)?.sync_all()
 }
 
 /// Queues the users from the environment if this is the directory's first start. Must run before `node.json` is written.
 pub(super) fn seed(data: &Path, users: &Credentials) -> Result<(), StartError> {
-    if users.is_empty() || data.join("node.json").exists() {
+    if data.join("node.json").exists() {
         return Ok(());
     }
-    leave_first_users(data, users.clone()).map_err(|e| {
+    append(data, INITIAL_FILE, users.clone()).map_err(|e| {
         StartError::precondition(format!("cannot store the initial users in {}: {e}", data.display()))
     })
 }
 
-/// Those that wait.
-pub(super) fn read(data: &Path) -> io::Result<Credentials> {
-    let records = match fs::read(data.join(FILE)) {
+/// Reads the queued users.
+pub(super) fn read(data: &Path) -> io::Result<BootstrapUsers> {
+    Ok(BootstrapUsers {
+        initial: read_file(&data.join(INITIAL_FILE))?,
+        added: read_file(&data.join(ADDED_FILE))?,
+    })
+}
+
+fn read_file(path: &Path) -> io::Result<Credentials> {
+    let records = match fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Credentials::new()),
         read => read?.into(),
     };
@@ -53,8 +73,12 @@ pub(super) fn read(data: &Path) -> io::Result<Credentials> {
     entry.records.into_iter().map(user).collect()
 }
 
-/// They are metadata now.
+/// Empties the queue after the cluster has processed it.
 pub(super) fn remove(data: &Path) -> io::Result<()> {
-    fs::remove_file(data.join(FILE))?;
+    for path in [data.join(INITIAL_FILE), data.join(ADDED_FILE)] {
+        if path.try_exists()? {
+            fs::remove_file(path)?;
+        }
+    }
     File::open(data)?.sync_all()
 }

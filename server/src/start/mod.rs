@@ -185,7 +185,10 @@ fn start_unless(mut config: Config, stop: &AtomicBool) -> Result<RunningBroker, 
     let (extra_dirs, extras_unclean) = dirs.open_extras(&shards, config.read_only)?;
     let clients = Arc::new(ClientSecurity::new(Uuid::new_v4()));
     let of_users = |e| {
-        StartError::precondition(format!("cannot process the file first_users in {}: {e}", data.display()))
+        StartError::precondition(format!(
+            "cannot process first_users or initial_users in {}: {e}",
+            data.display()
+        ))
     };
     let first_users =
         if config.read_only { Default::default() } else { first_users::read(&data).map_err(of_users)? };

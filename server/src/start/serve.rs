@@ -42,7 +42,7 @@ pub(super) struct BrokerContext {
     pub(super) admission: Arc<ConnectionLimiter>,
     pub(super) keys: super::encryption::PortTlsConfigs,
     /// The initial users from `ringlog cluster init`.
-    pub(super) first_users: engine::metadata::Credentials,
+    pub(super) first_users: engine::controller::BootstrapUsers,
     /// The file descriptor budget for connections and files.
     pub(super) descriptors: DescriptorBudget,
     pub(super) stages: Arc<Lifecycle>,

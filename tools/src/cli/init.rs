@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::Context;
 use auth::sasl::Mechanism;
 use auth::scram::{Credential, ITERATIONS_MAX, ITERATIONS_MIN};
+use engine::controller::BootstrapUsers;
 use engine::metadata::{CredentialKey, Credentials};
 use uuid::Uuid;
 
@@ -21,6 +22,9 @@ pub(super) struct InitArgs {
     /// read from standard input
     #[arg(long, value_name = "USER", required = true)]
     add_scram: Vec<String>,
+    /// Create the users only in a new cluster, so that running this before every start never restores a revoked password
+    #[arg(long)]
+    once: bool,
 }
 
 pub(super) fn run(args: &InitArgs, look: OutputFormat) -> anyhow::Result<()> {
@@ -34,11 +38,16 @@ pub(super) fn run(args: &InitArgs, look: OutputFormat) -> anyhow::Result<()> {
     })?;
     let names: Vec<String> = users.keys().map(|key| key.user.clone()).collect();
     let data = server::StoredDirs::identify(&args.data)?.metadata;
+    let (users, condition) = if args.once {
+        (BootstrapUsers { initial: users, ..BootstrapUsers::default() }, "if the cluster is new")
+    } else {
+        (BootstrapUsers { added: users, ..BootstrapUsers::default() }, "unless they exist")
+    };
     server::leave_first_users(&data, users).with_context(|| data.display().to_string())?;
     match look {
         OutputFormat::Json => print_json([("users", names.into())]),
         OutputFormat::Text => {
-            println!("users to be created at the next broker start, unless they exist: {}", names.join(", "))
+            println!("users to be created at the next broker start, {condition}: {}", names.join(", "))
         }
     }
     Ok(())

@@ -9,9 +9,9 @@ use super::isr_batches::IsrBatcher;
 use super::requested_change::ChangeTimeout;
 use super::state::MetadataQuorum;
 use crate::base::{CoreId, NodeId};
-use crate::controller::{IsrChange, ProducerIds, allocate_producer_ids, isr_records};
+use crate::controller::{BootstrapUsers, IsrChange, ProducerIds, allocate_producer_ids, isr_records};
 use crate::io::Runtime;
-use crate::metadata::{Credentials, MetadataRecord};
+use crate::metadata::MetadataRecord;
 use crate::node::catalog::Catalog;
 use crate::node::context::CoreContext;
 
@@ -92,21 +92,25 @@ impl<R: Runtime> QuorumClient<R> {
         self.context.call(self, CoreId(0), submit).await
     }
 
-    /// Creates those of the bootstrap users that do not exist yet. The first administrator cannot be created through
-    /// the Kafka API, which requires authentication.
+    /// Creates the users that were queued for this start.
     ///
     /// # Errors
     /// The errors of [`Self::change_metadata`], and [`ControlError::InDoubt`] if the outcome is unknown.
     pub(in crate::node) async fn add_bootstrap_users(
         self: &Rc<Self>,
-        users: Credentials,
+        users: BootstrapUsers,
     ) -> Result<(), ControlError> {
-        let decide = move |catalog: &Catalog| {
-            let new =
-                users.clone().into_iter().filter(|(key, _)| !catalog.image().credentials().contains_key(key));
-            (new.map(|(key, credential)| MetadataRecord::CredentialSet { key, credential }).collect(), ())
-        };
-        self.change_metadata_confirmed(ChangeCause::Requested, decide).await
+        if !users.added.is_empty() || !users.records(self.context.catalog().image()).is_empty() {
+            let decide = move |catalog: &Catalog| (users.records(catalog.image()), ());
+            self.change_metadata_confirmed(ChangeCause::Requested, decide).await?;
+        }
+        if self.context.catalog().image().credentials().is_empty() {
+            tracing::warn!(
+                "the initial SCRAM users were not created because the cluster is not new; to add a user, run \
+                 `ringlog cluster init` without --once and restart the broker"
+            );
+        }
+        Ok(())
     }
 
     /// Allocates a producer id that is unique in the cluster.

@@ -15,9 +15,8 @@ use futures_util::future::{Either, select};
 use super::boot::{BootError, Booted, boot};
 use super::setup::Setup;
 use crate::base::{CoreId, TopicId};
-use crate::controller::BrokerRegistration;
+use crate::controller::{BootstrapUsers, BrokerRegistration};
 use crate::io::{Network, Runtime};
-use crate::metadata::Credentials;
 use crate::node::bootstrap::membership::{Membership, MembershipError, find_cluster};
 use crate::node::core::Core;
 use crate::node::peers::queues::PeerSetup;
@@ -85,7 +84,7 @@ pub async fn start_cores<R: Runtime, N: Network>(
     setup: &Setup,
     cluster: Option<ClusterArgs<'_, N>>,
     deleted: Vec<TopicId>,
-    users: &Credentials,
+    users: &BootstrapUsers,
     stopped: impl Future,
 ) -> Result<Vec<Vec<R::Job>>, StartupError> {
     let mut tasks: Vec<_> = cores.iter().map(|core| core.start_tasks(setup)).collect();
