@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use auth::rustls::{ServerConnection, StreamOwned};
+use socket2::{Domain, SockRef, Socket, Type};
 
 use super::http;
 use super::routes::Routes;
@@ -19,6 +20,9 @@ const THREADS: usize = 8;
 
 /// The pause after a failed `accept`, for example when the process is out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);
+
+/// The connections that may wait for a thread.
+const BACKLOG: i32 = 128;
 
 /// A listening admin endpoint. Dropping it closes the port and ends the threads.
 #[derive(Debug)]
@@ -37,7 +41,7 @@ impl AdminListener {
         keys: Option<Arc<ReloadableTls>>,
         routes: Routes,
     ) -> io::Result<AdminListener> {
-        let (socket, routes) = (Arc::new(TcpListener::bind(address)?), Arc::new(routes));
+        let (socket, routes) = (Arc::new(listen(address)?), Arc::new(routes));
         let listener = AdminListener { address: socket.local_addr()?, socket };
         for _ in 0..THREADS {
             let (socket, keys, routes) = (Arc::downgrade(&listener.socket), keys.clone(), routes.clone());
@@ -58,8 +62,20 @@ impl AdminListener {
 impl Drop for AdminListener {
     fn drop(&mut self) {
         // This wakes the threads that are blocked in `accept`.
-        let _ = socket2::SockRef::from(&*self.socket).shutdown(Shutdown::Both);
+        let _ = SockRef::from(&*self.socket).shutdown(Shutdown::Both);
     }
+}
+
+/// Unlike [`TcpListener::bind`], accepts IPv4 on `[::]` regardless of `net.ipv6.bindv6only`.
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
 }
 
 fn accept(socket: &Weak<TcpListener>, keys: Option<&ReloadableTls>, routes: &Routes) {

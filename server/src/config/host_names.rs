@@ -3,7 +3,7 @@
 //! Listeners are resolved when they are bound, and other brokers on every connection attempt.
 
 use std::io;
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv6Addr, ToSocketAddrs, UdpSocket};
 
 use engine::config::Layer;
 
@@ -36,9 +36,15 @@ fn join(address: &IpAddr, number: &str) -> String {
     if address.is_ipv6() { format!("[{address}]:{number}") } else { format!("{address}:{number}") }
 }
 
+fn has_ipv6() -> bool {
+    UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok()
+}
+
 fn admin_address(value: &str, resolver: Resolver) -> Result<String, InvalidConfig> {
     match split_name(value) {
         None => Ok(value.to_owned()),
+        // An IPv6 socket also accepts IPv4 connections.
+        Some(("", port)) if has_ipv6() => Ok(format!("[::]:{port}")),
         Some(("", port)) => Ok(format!("0.0.0.0:{port}")),
         Some((host, port)) => {
             resolver(host).unwrap_or_default().first().map(|first| join(first, port)).ok_or_else(|| {
@@ -69,8 +75,9 @@ mod tests {
 
     #[test]
     fn the_admin_endpoint_binds_the_first_address() {
+        let any = if has_ipv6() { "[::]:1" } else { "0.0.0.0:1" };
         for (value, expected) in
-            [("broker:1", "192.0.2.1:1"), (":1", "0.0.0.0:1"), ("[::1]:1", "[::1]:1"), ("1", "1")]
+            [("broker:1", "192.0.2.1:1"), (":1", any), ("[::1]:1", "[::1]:1"), ("1", "1")]
         {
             assert_eq!(admin_address(value, RESOLVER).as_deref(), Ok(expected));
         }
