@@ -18,6 +18,7 @@ use super::fetch::state::FetchPlanner;
 use super::follower::state::Follower;
 use super::groups::run::Groups;
 use super::limits::FETCH_SESSION_BYTES_MAX;
+use super::liveness::membership_fault::MembershipFault;
 use super::liveness::state::BrokerLiveness;
 use super::measure::counters::Counters;
 use super::measure::stages::StageClocks;
@@ -264,6 +265,12 @@ impl<R: Runtime> Core<R> {
 
     pub(super) fn quorum(&self) -> &Rc<MetadataQuorum<R>> {
         &self.control().quorum
+    }
+
+    /// The reason that the cluster cannot count on this node. Always `None` on cores other than core 0.
+    #[must_use]
+    pub fn membership_fault(&self) -> Option<MembershipFault> {
+        self.control.as_ref()?.liveness.membership_fault()
     }
 
     pub(super) fn liveness(&self) -> &Rc<BrokerLiveness<R>> {

@@ -87,12 +87,8 @@ impl<R: Runtime> Core<R> {
                     self.controller().record_candidacy(from, candidacy);
                 }
                 Ok(RpcMessage::DescribeQuorum { request_id }) => {
-                    if let Some(quorum) = self.quorum().local_quorum_description() {
-                        // The requester times out if the connection is down.
-                        let _ = self
-                            .peers
-                            .send(from, RpcMessage::DescribeQuorumResponse { request_id, quorum }.encode());
-                    }
+                    let is_available = |node| self.liveness().is_broker_available(node);
+                    self.quorum().handle_describe_quorum(from, request_id, is_available);
                 }
                 Ok(RpcMessage::QueryLogs { request_id, keys }) => {
                     self.runtime.spawn(self.controller().clone().respond_with_logs(from, request_id, keys));

@@ -130,6 +130,7 @@ pub use groups::lag_report::{CommitLag, GroupLag, TopicLag};
 pub use groups::members::GroupMember;
 pub use groups::run::Groups;
 pub use last_write::LastWrite;
+pub use liveness::membership_fault::MembershipFault;
 pub use log_dirs::{LogDir, LogDirs};
 pub use mailbox::message::CoreMessage;
 pub use measure::counters::{CloseReason, Counter, Counters};

@@ -30,6 +30,14 @@ impl Health {
 /// Checks the broker. A failed log directory without the metadata is only a warning: a failing probe would take the
 /// replicas on the other disks out of service too.
 pub(super) fn of(dirs: &[LogDir], cores: &[CoreReport]) -> Health {
+    let mut health = of_storage(dirs, cores);
+    if let Some(fault) = cores.iter().find_map(|core| core.membership_fault) {
+        let _ = writeln!(health.warnings, "warning: {fault}");
+    }
+    health
+}
+
+fn of_storage(dirs: &[LogDir], cores: &[CoreReport]) -> Health {
     let (mut health, mut first_core) = (Health { faults: String::new(), warnings: warnings(cores) }, 0);
     for (index, (dir, cores)) in with_cores(dirs, cores).enumerate() {
         let needs_path = dirs.len() > 1 && dir.status.lost_reason().is_none();
@@ -44,12 +52,22 @@ pub(super) fn of(dirs: &[LogDir], cores: &[CoreReport]) -> Health {
     health
 }
 
-/// Like [`of`], but replicas outside the ISR are a fault, so that a rolling restart waits for them.
+/// Like [`of`], but fails unless the cluster can count on this node's replicas and vote, so that a rolling restart waits.
 pub(super) fn in_sync(dirs: &[LogDir], cores: &[CoreReport]) -> Health {
-    let mut health = of(dirs, cores);
-    let replicas: u64 = cores.iter().map(|core| core.partitions.out_of_sync).sum();
-    if replicas > 0 {
-        let _ = writeln!(health.faults, "{replicas} replicas on this broker are not in the ISR");
+    let mut health = of_storage(dirs, cores);
+    if let Some(fault) = cores.iter().find_map(|core| core.membership_fault) {
+        let _ = writeln!(health.faults, "{fault}");
+    }
+    let sum = |of: fn(&CoreReport) -> u64| cores.iter().map(of).sum::<u64>();
+    for (replicas, problem) in [
+        (sum(|core| core.partitions.out_of_sync), "are not in the ISR"),
+        (sum(|core| core.partitions.leaderless), "have no leader"),
+        (sum(|core| core.partitions.unopened), "are in an offline log directory"),
+        (sum(|core| core.shard.partitions_offline + core.shard.partitions_quarantined), "reject writes"),
+    ] {
+        if replicas > 0 {
+            let _ = writeln!(health.faults, "{replicas} replicas on this broker {problem}");
+        }
     }
     health
 }
@@ -139,6 +157,21 @@ mod tests {
         cores[1].partitions.out_of_sync = 2;
         assert_eq!(of(&dirs, &cores).text(), "ok\n");
         assert_eq!(in_sync(&dirs, &cores).text(), "2 replicas on this broker are not in the ISR\n");
+    }
+
+    #[test]
+    fn an_offline_or_corrupt_replica_fails_only_the_in_sync_check() {
+        let counters: [fn(&mut CoreReport) -> &mut u64; 4] = [
+            |core| &mut core.partitions.leaderless,
+            |core| &mut core.partitions.unopened,
+            |core| &mut core.shard.partitions_quarantined,
+            |core| &mut core.shard.partitions_offline,
+        ];
+        for counter in counters {
+            let (dirs, mut cores) = ([dir("/a", 1), dir("/b", 1)], vec![CoreReport::default(); 2]);
+            *counter(&mut cores[1]) = 1;
+            assert!(of(&dirs, &cores).faults.is_empty() && !in_sync(&dirs, &cores).faults.is_empty());
+        }
     }
 
     #[test]

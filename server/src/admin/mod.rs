@@ -5,7 +5,8 @@
 //! | `/`, `/topics`, `/topic`, `/groups`, `/group` | HTML pages about the whole cluster |
 //! | `/metrics` | Metrics in the Prometheus text format |
 //! | `/health` | 200 and `ok`, or 503 and a list of faults |
-//! | `/health/in-sync` | The same, but local replicas outside the ISR are also a fault |
+//! | `/health/in-sync` | The same, but also checks this node's replicas, its vote and its contact with the controller |
+//! | `/health/ready` | The readiness probe: 503 while the node is isolated or rejoining |
 //! | `/histograms` | The histograms at full resolution, as an HdrHistogram interval log |
 //! | `/damage`, `/scrub`, `/clock` | Corrupt ranges, scrubber progress and clock status, one JSON object per line |
 //! | `/host` | Node id, cluster id, hardware and disk counters, as one JSON object |
@@ -29,6 +30,7 @@ mod log_dirs;
 mod pages;
 mod process;
 mod publisher;
+mod readiness;
 mod routes;
 mod scrape;
 mod state;

@@ -64,6 +64,10 @@ impl Routes {
                 let health = health::in_sync(state.log_dirs(), &state.refresh().0);
                 (status_if(health.faults.is_empty()), health.text())
             }
+            "/health/ready" => {
+                let health = state.readiness.check(state.log_dirs(), &state.read());
+                (status_if(health.faults.is_empty()), health.text())
+            }
             _ => (
                 NOT_FOUND,
                 "not found; try /, /metrics, /health, /histograms, /host, /damage, /scrub or /clock\n"

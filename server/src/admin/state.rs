@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use engine::base::{ClockReport, Instant};
 use engine::metadata::Position;
-use engine::node::LogDir;
-use engine::node::PartitionCounts;
+use engine::node::{LogDir, MembershipFault, PartitionCounts};
 use engine::shard::{ScrubReport, ShardStats};
 use engine::telemetry::{ClientTelemetry, TelemetrySnapshot};
 
 use super::clock::ClockAcceptance;
 use super::corruption;
+use super::readiness::Readiness;
 use super::scrape::{ScrapeExchange, ScrapeResponse};
 use super::status::service::StatusService;
 use crate::runtime::Core;
@@ -57,6 +57,10 @@ pub struct CoreReport {
     pub metadata: Position,
     /// Whether this broker leads the metadata quorum; told by core 0 alone.
     pub leads_quorum: bool,
+    /// The reason that the cluster cannot count on this node. Only core 0 reports it.
+    pub membership_fault: Option<MembershipFault>,
+    /// When the node last had such a fault.
+    pub membership_fault_at: Option<Instant>,
     /// Topics whose records count as durable once flushed; on core 0 alone.
     pub topics_durable: usize,
     /// Topics whose records count as durable once written; on core 0 alone.
@@ -81,6 +85,7 @@ pub struct AdminState {
     cores: Vec<Mutex<CoreReport>>,
     pub(super) scrapes: ScrapeExchange,
     pub(super) status: StatusService,
+    pub(super) readiness: Readiness,
     is_serving: AtomicBool,
     clock: ClockAcceptance,
     log_dirs: Vec<LogDir>,
@@ -96,6 +101,7 @@ impl AdminState {
             cores: (0..cores).map(|_| Mutex::default()).collect(),
             scrapes: ScrapeExchange::new(cores),
             status: StatusService::default(),
+            readiness: Readiness::default(),
             is_serving: AtomicBool::new(false),
             clock: ClockAcceptance::new(cores),
             log_dirs,
@@ -154,6 +160,10 @@ impl AdminState {
             }
         }
         report.leads_quorum = core.metadata.leads_quorum();
+        report.membership_fault = core.membership_fault();
+        if report.membership_fault.is_some() {
+            report.membership_fault_at = Some(report.at);
+        }
         report.clock = core.shard.clock().clock_report(clock::now());
         report.scrub = core.shard.scrubber().scrub_report();
         let damaged = report.shard.corrupt_ranges + report.shard.partitions_quarantined > 0;

@@ -231,7 +231,7 @@ fn requests_that_name_very_many_partitions_are_answered() {
         topic_name: "t",
         partitions: vec![describe_quorum::Partition { partition_index: 0 }; MANY],
     };
-    answers(&broker, 2, &describe_quorum::Request { topics: vec![quorum] }, MANY);
+    answers(&broker, 2, &describe_quorum::Request { topics: vec![quorum], ..Default::default() }, MANY);
     let producers = describe_producers::Topic { name: "t", partition_indexes: vec![0; MANY] };
     answers(&broker, 0, &describe_producers::Request { topics: vec![producers] }, MANY);
     let want = offset_for_leader_epoch::Partition { partition: 0, current_leader_epoch: -1, leader_epoch: 0 };
@@ -278,6 +278,7 @@ fn the_quorum_has_one_voter_whose_log_grows() {
     let mut describe = |topic_name| {
         let partitions = [0, 1].map(|partition_index| describe_quorum::Partition { partition_index });
         let request = describe_quorum::Request {
+            ringlog_check_health: false,
             topics: vec![describe_quorum::Topic { topic_name, partitions: partitions.to_vec() }],
         };
         for version in 0..=1 {

@@ -18,7 +18,7 @@ Exit codes:
   0  the cluster is healthy
   4  no broker is reachable
   5  a node is unreachable, a partition is leaderless or under-replicated,
-     or there is no reachable active controller";
+     a voter is not in sync, or there is no reachable active controller";
 
 const GROWING: &str = "\
 To add a broker, start it with an empty data directory, an unused ID and the

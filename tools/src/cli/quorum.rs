@@ -22,6 +22,10 @@ pub(super) struct Quorum {
     pub(super) voters: Vec<i32>,
     /// Without a leader, brokers of the metadata that did not answer: it cannot change when too many are gone.
     pub(super) silent: Vec<i32>,
+    /// The reasons that stopping another node is unsafe.
+    pub(super) problems: Vec<String>,
+    /// The level of `ringlog.metadata.version`, if the broker reports it.
+    pub(super) metadata_version: Option<i32>,
 }
 
 /// A node with `process.roles=controller`.
@@ -63,7 +67,11 @@ impl Cluster {
         // Kafka's brokers pass the question on; ours answer for themselves.
         for node in self.nodes() {
             match self.node(node).and_then(ask) {
-                Ok(QuorumResponse::Leader(quorum)) => return Ok(Some(quorum)),
+                Ok(QuorumResponse::Leader(mut quorum)) => {
+                    // The partitions are read from the bootstrap broker.
+                    quorum.problems.push("the bootstrap broker cannot reach the active controller, so this status may be stale".to_owned());
+                    return Ok(Some(quorum));
+                }
                 Ok(_) => {}
                 Err(error) if error.is_connection() => {
                     self.forget(node);
@@ -128,7 +136,8 @@ fn ask(client: &mut Client) -> Result<QuorumResponse, ClientError> {
     }
     let partitions = vec![describe_quorum::Partition { partition_index: 0 }];
     let topics = vec![describe_quorum::Topic { topic_name: METADATA_TOPIC, partitions }];
-    let answer: describe_quorum::Response<'_> = client.call(&describe_quorum::Request { topics })?;
+    let answer: describe_quorum::Response<'_> =
+        client.call(&describe_quorum::Request { topics, ringlog_check_health: true })?;
     let Some(told) = answer.topics.into_iter().flat_map(|topic| topic.partitions).next() else {
         return Ok(QuorumResponse::Nothing);
     };
@@ -137,7 +146,9 @@ fn ask(client: &mut Client) -> Result<QuorumResponse, ClientError> {
             let mut voters: Vec<i32> = told.current_voters.iter().map(|voter| voter.replica_id).collect();
             voters.sort_unstable();
             let leader = Some(told.leader_id).filter(|node| *node >= 0);
-            QuorumResponse::Leader(Quorum { leader, voters, silent: Vec::new() })
+            let problems = answer.ringlog_problems.into_iter().map(String::from).collect();
+            let metadata_version = Some(answer.ringlog_metadata_version).filter(|level| *level > 0);
+            QuorumResponse::Leader(Quorum { leader, voters, silent: Vec::new(), problems, metadata_version })
         }
         ErrorCode::NotLeaderOrFollower => QuorumResponse::NotLeader,
         _ => QuorumResponse::Nothing,

@@ -41,9 +41,10 @@ type PartitionRef<'a> = (&'a TopicInfo, &'a PartitionInfo);
 impl ClusterStatus {
     /// Asks the brokers.
     pub(super) fn learn(cluster: &mut Cluster) -> Result<ClusterStatus, ClientError> {
+        // This request makes the broker catch up with the active controller, so it must come first.
+        let quorum = cluster.quorum()?;
         let topics = cluster.topics(None)?;
         let mut out_of_reach = cluster.out_of_reach(&topics)?;
-        let quorum = cluster.quorum()?;
         let (id, controller, mut members) = (cluster.id.clone(), cluster.controller, cluster.members.clone());
         let silent = quorum.iter().flat_map(|quorum| &quorum.silent);
         out_of_reach.extend(silent.map(|node| (*node, members.remove(node))));
@@ -100,9 +101,14 @@ impl ClusterStatus {
         self.quorum.as_ref().is_some_and(|quorum| quorum.leader.is_none())
     }
 
-    /// Whether nothing is missing.
+    fn quorum_problems(&self) -> &[String] {
+        self.quorum.as_ref().map_or(&[], |quorum| &quorum.problems)
+    }
+
+    /// Whether all replicas and voters are in sync, so that a node can be stopped.
     pub(super) fn is_well(&self) -> bool {
         !self.is_headless()
+            && self.quorum_problems().is_empty()
             && self.out_of_reach.is_empty()
             && self.unwell().is_empty()
             && self.controllers.values().all(|controller| !controller.is_fenced)
@@ -196,6 +202,8 @@ impl ClusterStatus {
             ("out_of_reach", self.out_of_reach.keys().copied().collect::<Vec<_>>().into()),
             ("quorum_leader", self.quorum.as_ref().and_then(|quorum| quorum.leader).into()),
             ("quorum_voters", self.quorum.as_ref().map(|quorum| quorum.voters.clone()).into()),
+            ("quorum_problems", self.quorum_problems().to_vec().into()),
+            ("metadata_version", self.quorum.as_ref().and_then(|quorum| quorum.metadata_version).into()),
             ("unwell_partitions", self.unwell().iter().map(one).collect::<Vec<_>>().into()),
         ]);
     }
@@ -229,15 +237,24 @@ impl ClusterStatus {
             say(format!("leaders per core on broker {node}: {}", list(cores).replace(',', " + ")));
         }
         match &self.quorum {
-            Some(Quorum { leader: Some(leader), voters, .. }) => {
+            Some(Quorum { leader: Some(leader), voters, metadata_version, problems, .. }) => {
                 say(format!("metadata: active controller {leader}, voters {}", list(voters)));
+                if let Some(level) = metadata_version {
+                    say(format!("metadata version: {level}"));
+                }
+                for problem in problems {
+                    say(format!("{}: {problem}", paint(VerdictStyle::Doubtful, "unhealthy")));
+                }
             }
             Some(_) => {
                 let headless = paint(VerdictStyle::Bad, "no active controller is reachable");
                 say(format!("metadata: {headless}; this status may be stale"));
                 say("if most voters are permanently lost, see `ringlog cluster recover --help`".to_owned());
             }
-            None => {}
+            None => {
+                say("metadata: voters not checked; that needs DescribeQuorum and Describe on the cluster"
+                    .to_owned())
+            }
         }
         say(format!(
             "{}, {}",
@@ -310,7 +327,7 @@ mod tests {
             controller: 1,
             members,
             out_of_reach: third.map(|broker| (3, Some(broker))).into_iter().collect(),
-            quorum: Some(Quorum { leader: Some(2), voters: vec![1, 2, 3], silent: Vec::new() }),
+            quorum: Some(Quorum { leader: Some(2), voters: vec![1, 2, 3], ..Quorum::default() }),
             controllers: BTreeMap::new(),
             topics: vec![topic],
             moves: HashMap::new(),
@@ -337,7 +354,7 @@ mod tests {
     #[test]
     fn dedicated_controllers_are_listed_and_a_fenced_one_is_unhealthy() {
         let mut status = status(true, &[(1, &[1, 2, 3])]);
-        status.quorum = Some(Quorum { leader: Some(7), voters: vec![7, 8, 9], silent: Vec::new() });
+        status.quorum = Some(Quorum { leader: Some(7), voters: vec![7, 8, 9], ..Quorum::default() });
         let controller = |node| (node, DedicatedController { info: broker(9093), is_fenced: node == 9 });
         status.controllers = [7, 8, 9].map(controller).into();
         let text = status.text(None);
@@ -348,6 +365,13 @@ mod tests {
             .collect();
         assert_eq!(roles, ["observer", "observer", "observer", "controller", "voter", "unreachable"]);
         assert!(!status.is_well());
+    }
+
+    #[test]
+    fn a_quorum_problem_is_unhealthy_although_all_replicas_are_in_sync() {
+        let mut status = status(true, &[(1, &[1, 2, 3])]);
+        status.quorum.as_mut().unwrap().problems.push("voter 3 lags".to_owned());
+        assert!(!status.is_well() && status.text(None).contains("\nunhealthy: voter 3 lags\n"));
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod directory_failures;
 mod directory_moves;
 mod failure_detection;
 mod follower_reads;
+mod health;
 mod identity;
 mod join;
 mod lanes;

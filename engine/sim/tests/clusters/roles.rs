@@ -60,7 +60,10 @@ fn quorum(cluster: &Cluster) -> (usize, Vec<i32>) {
     cluster.ask(0, async |connection| {
         let partitions = vec![describe_quorum::Partition { partition_index: 0 }];
         let topics = vec![describe_quorum::Topic { topic_name: "__cluster_metadata", partitions }];
-        let bytes = connection.call(2, &describe_quorum::Request { topics }).await.expect("a response");
+        let bytes = connection
+            .call(2, &describe_quorum::Request { topics, ..Default::default() })
+            .await
+            .expect("a response");
         let response = describe_quorum::Response::decode(2, &mut Reader::new(&bytes)).expect("it parses");
         let quorum = &response.topics[0].partitions[0];
         assert_eq!(quorum.error_code, ErrorCode::None);

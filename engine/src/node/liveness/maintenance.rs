@@ -71,7 +71,9 @@ impl<R: Runtime> BrokerLiveness<R> {
 
     /// Starts a transfer of the quorum leadership. Returns `false` if no other voter is ready for it.
     async fn transfer_quorum_leadership(self: &Rc<Self>) -> bool {
-        let Some(quorum) = self.quorum.local_quorum_description() else { return false };
+        let Some(quorum) = self.quorum.local_quorum_description(|node| self.is_broker_available(node)) else {
+            return false;
+        };
         let catalog = self.context.catalog();
         let mut voters = quorum.voters.iter();
         let ready = voters

@@ -6,6 +6,7 @@
 //! | `sessions` | broker registration, fencing and preferred leader election |
 //! | `unflushed` | tracking topics that may have unflushed acknowledged records |
 //! | `reachability` | detecting that the voters cannot connect to this broker |
+//! | `membership_fault` | whether this node is in contact, unfenced and voting, for health checks |
 //! | `maintenance` | moving leadership off brokers in maintenance mode |
 //! | `registration_status` | the reason that a starting node has not registered |
 //! | `disk_health` | reporting a failed, slow or full disk |
@@ -14,6 +15,7 @@
 pub(crate) mod disk_health;
 mod log_dirs;
 mod maintenance;
+pub(crate) mod membership_fault;
 mod reachability;
 mod registration_status;
 mod sessions;

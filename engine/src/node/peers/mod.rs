@@ -15,6 +15,7 @@
 //! | `pending` | matching responses with requests by id |
 //! | `rpc_message` | the inter-broker messages and their format |
 //! | `rpc_codec` | encoding and decoding messages |
+//! | `quorum_description` | the state of the quorum and its encoding |
 //! | `log_report` | encoding log reports |
 //! | `lag_query` | consumer lag queries and their encoding |
 //!
@@ -32,6 +33,7 @@ pub(crate) mod log_report;
 pub(crate) mod metadata_response;
 pub(crate) mod pending;
 pub(crate) mod queues;
+pub(crate) mod quorum_description;
 mod request;
 mod rpc_codec;
 pub(crate) mod rpc_message;

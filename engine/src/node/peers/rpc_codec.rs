@@ -6,15 +6,15 @@ use wire::ErrorCode;
 use super::lag_query::{put_lag_queries, put_lag_results, take_lag_queries, take_lag_results};
 use super::log_report::{put_reports, take_reports};
 use super::metadata_response::{EncodedMetadataResponse, FETCH_METADATA_RESPONSE, NO_LEADER};
+use super::quorum_description::QuorumDescription;
 use super::rpc_message::{
-    INITIAL_CAPACITY, ProposalResult, QuorumDescription, REPLICATE, RpcMessage, VerifyTxnRequest,
-    VerifyTxnResponse,
+    INITIAL_CAPACITY, ProposalResult, REPLICATE, RpcMessage, VerifyTxnRequest, VerifyTxnResponse,
 };
 use super::share_codec::{put_requests, put_results, take_dead_letters, take_requests, take_results};
 use crate::base::{LeaderEpoch, NodeId};
 use crate::io::Address;
 use crate::metadata::bytes::{Malformed, Reader, put_list, put_string};
-use crate::metadata::{EncodedEntry, MetadataProgress, Position, ReplicaKey, encode_records};
+use crate::metadata::{EncodedEntry, MetadataProgress, Position, encode_records};
 use crate::quorum::{CommittedMetadata, RaftMessage};
 use crate::replica::{
     RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest, VerifyLogResponse,
@@ -26,10 +26,6 @@ use crate::txn::ProducerIdAndEpoch;
 
 /// The smallest encoded entry: its position and length.
 const ENTRY_BYTES_MIN: usize = 20;
-
-/// The encoded sizes of a voter and an observer in a quorum description.
-const VOTER_BYTES: usize = 28;
-const OBSERVER_BYTES: usize = 12;
 
 /// The encoded size of a partition key, without and with its log end.
 const KEY_BYTES: usize = 20;
@@ -163,16 +159,8 @@ impl RpcMessage {
             }
             RpcMessage::DescribeQuorum { request_id } => put(13, &[*request_id]),
             RpcMessage::DescribeQuorumResponse { request_id, quorum } => {
-                put(14, &[*request_id, quorum.term, quorum.committed]);
-                put_list(&mut out, &quorum.voters, |out, (voter, end)| {
-                    out.extend_from_slice(&voter.node.0.to_be_bytes());
-                    out.extend_from_slice(voter.directory.as_bytes());
-                    out.extend_from_slice(&end.to_be_bytes());
-                });
-                put_list(&mut out, &quorum.observers, |out, (node, end)| {
-                    out.extend_from_slice(&node.0.to_be_bytes());
-                    out.extend_from_slice(&end.to_be_bytes());
-                });
+                put(if quorum.contact.is_some() { 56 } else { 14 }, &[*request_id]);
+                quorum.encode(&mut out);
             }
             RpcMessage::QueryLogs { request_id, keys } => {
                 put(15, &[*request_id]);
@@ -318,16 +306,12 @@ impl RpcMessage {
                 r.end().map(|()| RpcMessage::DescribeQuorum { request_id })
             }
             14 => {
-                let (request_id, term, committed) = (r.u64()?, r.u64()?, r.u64()?);
-                let voters = r.list(VOTER_BYTES, |r| {
-                    Ok((ReplicaKey { node: NodeId(r.i32()?), directory: r.uuid()? }, r.u64()?))
-                })?;
-                let observers = r.list(OBSERVER_BYTES, |r| Ok((NodeId(r.i32()?), r.u64()?)))?;
-                r.end()?;
-                Ok(RpcMessage::DescribeQuorumResponse {
-                    request_id,
-                    quorum: QuorumDescription { term, committed, voters, observers },
-                })
+                let (request_id, quorum) = (r.u64()?, QuorumDescription::decode_log_ends(&mut r)?);
+                r.end().map(|()| RpcMessage::DescribeQuorumResponse { request_id, quorum })
+            }
+            56 => {
+                let (request_id, quorum) = (r.u64()?, QuorumDescription::decode_with_contact(&mut r)?);
+                r.end().map(|()| RpcMessage::DescribeQuorumResponse { request_id, quorum })
             }
             15 => {
                 let (request_id, keys) = (r.u64()?, r.list(KEY_BYTES, take_key)?);
@@ -432,7 +416,9 @@ mod tests {
     use crate::group::ShareStateOperation::{Claim, Write};
     use crate::group::{ShareStateRequest, StoredShareState};
     use crate::metadata::MetadataRecord;
+    use crate::metadata::ReplicaKey;
     use crate::node::peers::lag_query::{FirstUnread, LagQuery, LagResult};
+    use crate::node::peers::quorum_description::{FetchTimes, QuorumContact};
     use crate::record::{BatchBuilder, Codec};
     use crate::share::ShareSnapshot;
 
@@ -475,8 +461,15 @@ mod tests {
             committed,
         };
         let voters_ends = vec![(ReplicaKey { node: NodeId(1), directory: Uuid::from_u128(8) }, 9)];
-        let quorum =
-            QuorumDescription { term: 2, committed: 9, voters: voters_ends, observers: vec![(NodeId(4), 8)] };
+        let quorum = QuorumDescription {
+            term: 2,
+            committed: 9,
+            voters: voters_ends,
+            observers: vec![(NodeId(4), 8)],
+            contact: None,
+        };
+        let times = vec![(NodeId(4), FetchTimes { fetched_ms: 5, caught_up_ms: -1 })];
+        let contact = Some(QuorumContact { times, unavailable: vec![NodeId(3)] });
         let producer = ProducerIdAndEpoch { id: 70, epoch: 3 };
         let partitions = vec![("t".to_owned(), 4)];
         let request = VerifyTxnRequest { transactional_id: "x".into(), producer, adds: true, partitions };
@@ -510,6 +503,10 @@ mod tests {
                 index: 7,
             }),
             RpcMessage::Diverged { index: 7 },
+            RpcMessage::DescribeQuorumResponse {
+                request_id: 6,
+                quorum: QuorumDescription { contact, ..quorum.clone() },
+            },
             RpcMessage::DescribeQuorumResponse { request_id: 6, quorum },
             RpcMessage::Propose { request_id: 3, base, records },
             RpcMessage::Repair(repair),

@@ -13,7 +13,7 @@
 //! | 11 | `FetchMetadataResponse` | u64 request id · i32 active controller or −1 · list of i32 voters · u8 tag · if 0: list of {u64 index, u64 term, u32 length, records} · if 1: snapshot bytes |
 //! | 12 | `Candidacy` | u8 may vote · u64 index of the sender's metadata |
 //! | 13 | `DescribeQuorum` | u64 request id |
-//! | 14 | `DescribeQuorumResponse` | u64 request id · u64 term, u64 committed index · list of {i32 node, uuid directory, u64 end} voters · list of {i32 node, u64 end} observers |
+//! | 14, 56 | `DescribeQuorumResponse` | u64 request id · [log ends](super::quorum_description) · in 56, from protocol version 8: contact |
 //! | 15 | `QueryLogs` | u64 request id · list of {topic uuid, i32 partition} |
 //! | 16 | `LogEnds` | u64 request id · list of {topic uuid, i32 partition, i32 epoch of the last record, i64 log end} |
 //! | 17 | `VerifyTxn` | u64 request id · string transactional id · u64 producer id, u16 epoch · u8: 0 verify, 1 add · list of {string topic, i32 partition} |
@@ -42,11 +42,12 @@ use wire::ErrorCode;
 
 use super::lag_query::{LagQuery, LagResult};
 use super::log_report::LogReports;
+use super::quorum_description::QuorumDescription;
 use crate::base::{NodeId, PartitionKey};
 use crate::controller::EpochAndLogEnd;
 use crate::group::{ShareStateRequest, ShareStateResult};
 use crate::io::Address;
-use crate::metadata::{MetadataProgress, MetadataRecord, Position, ReplicaKey};
+use crate::metadata::{MetadataProgress, MetadataRecord, Position};
 use crate::quorum::{CommittedMetadata, RaftMessage};
 use crate::replica::{
     RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest, VerifyLogResponse,
@@ -183,19 +184,6 @@ impl VerifyTxnResponse {
 
 /// The result of writing a transaction marker to each partition.
 pub(crate) type MarkerResults = Vec<(PartitionKey, ErrorCode)>;
-
-/// The state of the metadata quorum, as seen by the active controller.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct QuorumDescription {
-    /// The current Raft term.
-    pub(crate) term: u64,
-    /// The index of the last entry that is committed.
-    pub(crate) committed: u64,
-    /// Each voter, with the index of its last entry.
-    pub(crate) voters: Vec<(ReplicaKey, u64)>,
-    /// Each observer, with the index of its last entry.
-    pub(crate) observers: Vec<(NodeId, u64)>,
-}
 
 /// The last leader epoch and log end offset of each replica.
 pub(crate) type PartitionLogEnds = Vec<(PartitionKey, EpochAndLogEnd)>;

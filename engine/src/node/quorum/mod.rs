@@ -11,6 +11,8 @@
 //! | `observe` | fetching committed metadata as an observer, and serving such fetches |
 //! | `reconnects` | a voter's metadata fetch over each new connection |
 //! | `describe` | reporting the progress of voters and observers |
+//! | `replica_progress` | the fetch and catch-up times of one voter or observer |
+//! | `health` | whether the quorum can afford to lose another node |
 //! | `propose` | proposing a metadata change to the active controller |
 //! | `change_log` | logging leader and ISR changes with their cause |
 //! | `isr_batches` | combining the ISR changes of all cores |
@@ -29,6 +31,7 @@ pub(crate) mod changes;
 pub(crate) mod client;
 mod describe;
 pub(crate) mod error;
+pub(crate) mod health;
 mod isr_batches;
 pub(crate) mod metadata_copy;
 mod observe;
@@ -37,6 +40,7 @@ pub(crate) mod publisher;
 mod raft_driver;
 pub(crate) mod raft_inbox;
 pub(crate) mod reconnects;
+mod replica_progress;
 pub(crate) mod requested_change;
 mod rollback;
 pub(crate) mod rollback_evidence;

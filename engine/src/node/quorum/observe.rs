@@ -9,7 +9,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::reconnects::Reconnects;
-use super::state::{FetchedMetadata, MetadataQuorum, ObserverProgress};
+use super::replica_progress::ReplicaProgress;
+use super::state::{FetchedMetadata, MetadataQuorum};
 use crate::base::{CoreId, NodeId};
 use crate::io::Runtime;
 use crate::metadata::Position;
@@ -160,7 +161,13 @@ impl<R: Runtime> MetadataQuorum<R> {
         after: Position,
     ) {
         let now = self.context.monotonic();
-        self.observers.borrow_mut().insert(to, ObserverProgress { end: after.index, at: now });
+        let progress = ReplicaProgress::after(
+            self.observers.borrow().get(&to),
+            after.index,
+            now,
+            self.applied_index.get(),
+        );
+        self.observers.borrow_mut().insert(to, progress);
         let (leader, deadline) = (self.leader(), now.after(FETCH_WAIT_MAX));
         while self.applied_index.get() <= after.index
             && self.leader() == leader

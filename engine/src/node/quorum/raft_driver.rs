@@ -136,10 +136,18 @@ impl<R: Runtime> MetadataQuorum<R> {
             {
                 continue;
             }
+            let follower = matches!(
+                message.body,
+                RaftMessageBody::AppendAccepted { .. } | RaftMessageBody::HeartbeatResponse
+            )
+            .then_some(message.from);
             let step = |voter: &mut Voter<R::Disk>| {
                 if self.passes_election_gate(voter, from, &message) { voter.step(message) } else { Ok(()) }
             };
             let Some((stepped, settled)) = self.with_voter(step).await else { continue };
+            if let Some(follower) = follower {
+                self.record_follower_response(follower);
+            }
             if let Err(RaftMessageError::Diverged { .. }) = stepped {
                 self.handle_diverged(from, self.applied_index.get());
             } else if let Err(refused) = stepped

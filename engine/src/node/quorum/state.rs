@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::publisher::MetadataPublisher;
 use super::raft_inbox::RaftInbox;
+use super::replica_progress::ReplicaProgress;
 use super::rollback_evidence::RollbackEvidence;
 use crate::base::{Instant, NodeId, Signal, VoterId};
 use crate::io::Runtime;
@@ -30,14 +31,6 @@ pub(in crate::node) struct FetchedMetadata {
     pub(in crate::node) committed: CommittedMetadata,
 }
 
-/// The last metadata fetch that this broker received from an observer.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::node) struct ObserverProgress {
-    /// The observer has all entries up to this index.
-    pub(in crate::node) end: u64,
-    pub(in crate::node) at: Instant,
-}
-
 /// This broker's quorum voter or observer, and the operations that wait for it. It lives on core 0.
 pub(in crate::node) struct MetadataQuorum<R: Runtime> {
     pub(super) context: Rc<CoreContext<R>>,
@@ -56,7 +49,9 @@ pub(in crate::node) struct MetadataQuorum<R: Runtime> {
     pub(super) reported_leader: Cell<Option<NodeId>>,
     pub(super) reported_voters: RefCell<Vec<NodeId>>,
     /// The observers that fetch from this broker.
-    pub(super) observers: RefCell<BTreeMap<NodeId, ObserverProgress>>,
+    pub(super) observers: RefCell<BTreeMap<NodeId, ReplicaProgress>>,
+    /// The voters that have responded to this broker as their leader.
+    pub(super) followers: RefCell<BTreeMap<VoterId, ReplicaProgress>>,
     /// The snapshot for observers that lag beyond the retained entries.
     pub(super) snapshot: SharedSnapshot,
     pub(super) producer_ids: Cell<(i64, i64)>,
@@ -102,6 +97,7 @@ impl<R: Runtime> MetadataQuorum<R> {
             reported_leader: Cell::new(None),
             reported_voters: RefCell::default(),
             observers: RefCell::default(),
+            followers: RefCell::default(),
             snapshot: SharedSnapshot::default(),
             applied_index: Cell::new(member.durable_image().position().index),
             member: RefCell::default(),

@@ -17,6 +17,10 @@ pub struct PartitionCounts {
     pub under_min_isr: u64,
     /// Partitions on this core that have a leader and whose local replica is outside the ISR.
     pub out_of_sync: u64,
+    /// Those of `out_of_sync` that a reassignment is adding.
+    pub adding: u64,
+    /// Replicas in a log directory that this broker has not opened. Core 0 counts them.
+    pub unopened: u64,
     /// Partitions on this core that have no leader.
     pub leaderless: u64,
     /// Partitions in the whole cluster that have no leader.
@@ -35,7 +39,11 @@ impl PartitionCounts {
         self.led += u64::from(leader == node);
         self.under_replicated += u64::from(leader == node && in_sync < replicas);
         self.under_min_isr += u64::from(in_sync < min_isr.min(replicas));
-        self.out_of_sync += u64::from(!partition.isr.contains(&node));
+        if !partition.isr.contains(&node) {
+            self.out_of_sync += 1;
+            self.adding +=
+                u64::from(partition.reassignment.as_ref().is_some_and(|moving| !moving.from.contains(&node)));
+        }
     }
 
     /// Returns the totals after the counts of some topics have changed from `old` to `new`.
@@ -47,6 +55,8 @@ impl PartitionCounts {
             under_replicated: of(|counts| counts.under_replicated),
             under_min_isr: of(|counts| counts.under_min_isr),
             out_of_sync: of(|counts| counts.out_of_sync),
+            adding: of(|counts| counts.adding),
+            unopened: of(|counts| counts.unopened),
             leaderless: of(|counts| counts.leaderless),
             leaderless_anywhere: of(|counts| counts.leaderless_anywhere),
         }
@@ -88,7 +98,7 @@ mod tests {
             under_min_isr: 1,
             out_of_sync: 1,
             leaderless: 1,
-            leaderless_anywhere: 0,
+            ..PartitionCounts::default()
         };
         assert_eq!(counts, expected);
     }

@@ -41,6 +41,9 @@ impl<R: Runtime> ReplicaManager<R> {
                 {
                     counts.add(partition, self.context.node.id, entry.settings.min_insync_replicas.into());
                 }
+                let is_assigned =
+                    self.context.id.0 == 0 && partition.replicas.contains(&self.context.node.id);
+                counts.unopened += u64::from(is_assigned && !self.context.node.has_replica(partition));
                 counts.leaderless_anywhere += u64::from(partition.leader.is_none());
             }
         }

@@ -10,10 +10,11 @@ use wire::describe_quorum::{Listener, Node, PartitionResult, ReplicaState, Reque
 
 use super::call::{ApiCall, RequestError};
 use crate::base::{CoreId, NodeId};
+use crate::controller::metadata_version;
 use crate::io::Runtime;
 use crate::metadata::Operation;
 use crate::node::core::Core;
-use crate::node::peers::rpc_message::QuorumDescription;
+use crate::node::peers::quorum_description::{FetchTimes, QuorumDescription};
 
 /// Kafka's name for the single-partition metadata topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -25,21 +26,33 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
         call.respond(&Response { error_code: code, ..Response::default() });
         return Ok(());
     }
-    let query = |core: Rc<Core<R>>| core.quorum().clone().describe_quorum();
-    let quorum = call.core.clone().call(CoreId(0), query).await;
+    let checks_health = request.ringlog_check_health;
+    let query = move |core: Rc<Core<R>>| async move {
+        let quorum = core.quorum().describe_quorum(|node| core.liveness().is_broker_available(node)).await;
+        let problems = match &quorum {
+            Some((leader, quorum)) if checks_health => core.quorum().check_health(*leader, quorum).await,
+            _ => Vec::new(),
+        };
+        (quorum, problems)
+    };
+    let (quorum, problems) = call.core.clone().call(CoreId(0), query).await;
     let (catalog, node) = (call.core.catalog(), &call.core.node);
     let now = call.core.runtime.now().wall.0;
     // Converts a Raft log index, which starts at 1, to the offset after that entry.
     let offset_after = |index: u64| i64::try_from(index).unwrap_or(i64::MAX).saturating_add(1);
     let state = |id: NodeId, replica_directory_id: Uuid, end: u64| {
-        // Fetch times are not tracked for replicas other than the leader.
-        let time = if quorum.as_ref().is_some_and(|(leader, _)| *leader == id) { now } else { -1 };
+        let times = quorum.as_ref().and_then(|(leader, quorum)| {
+            quorum
+                .times_of(id)
+                .or((*leader == id).then_some(FetchTimes { fetched_ms: now, caught_up_ms: now }))
+        });
+        let times = times.unwrap_or(FetchTimes::UNKNOWN);
         ReplicaState {
             replica_id: id.0,
             replica_directory_id,
             log_end_offset: offset_after(end),
-            last_fetch_timestamp: time,
-            last_caught_up_timestamp: time,
+            last_fetch_timestamp: times.fetched_ms,
+            last_caught_up_timestamp: times.caught_up_ms,
         }
     };
     let directory =
@@ -101,7 +114,13 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
             Listener { name: "CONTROLLER".into(), host: address.host.as_str().into(), port: address.port };
         Some(Node { node_id: id.0, listeners: vec![listener] })
     }));
-    let response = Response { topics: topics.collect(), nodes, ..Response::default() };
+    let response = Response {
+        topics: topics.collect(),
+        nodes,
+        ringlog_metadata_version: if checks_health { metadata_version(catalog.image()).into() } else { 0 },
+        ringlog_problems: problems.iter().map(|problem| problem.to_string().into()).collect(),
+        ..Response::default()
+    };
     call.respond(&response);
     Ok(())
 }

@@ -12,6 +12,10 @@ message! {
         /// The topics.
         0.. => topics: Vec<Topic<'a>>;
     }
+    tags {
+        /// A Ringlog extension that Kafka ignores. It requests the tagged fields of the response.
+        10_000, 0.. => ringlog_check_health: bool;
+    }
 }
 
 impl<'a> Message<'a> for Request<'a> {
@@ -47,6 +51,12 @@ message! {
         0.. => topics: Vec<TopicResult<'a>>;
         /// The nodes.
         2.. => nodes: Vec<Node<'a>>;
+    }
+    tags {
+        /// The level of `ringlog.metadata.version`, or 0 if it is not reported.
+        10_000, 0.. => ringlog_metadata_version: i32;
+        /// The reasons that stopping another node is unsafe.
+        10_001, 0.. => ringlog_problems: Vec<Cow<'a, str>>;
     }
 }
 

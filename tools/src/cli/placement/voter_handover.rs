@@ -114,7 +114,7 @@ fn told(
 fn quorum(cluster: &mut Cluster) -> Result<Option<Quorum>, ClientError> {
     let partitions = vec![describe_quorum::Partition { partition_index: 0 }];
     let topics = vec![describe_quorum::Topic { topic_name: METADATA_TOPIC, partitions }];
-    let request = describe_quorum::Request { topics };
+    let request = describe_quorum::Request { topics, ..Default::default() };
     for node in cluster.nodes() {
         let asked = cluster.node(node).and_then(|client| client.call(&request));
         let answer: describe_quorum::Response<'_> = match asked {

@@ -20,6 +20,7 @@ fn a_cluster_tells_its_id_its_brokers_and_whether_it_is_well() {
     assert!(table.starts_with(&format!("cluster {id}\n")) && table.contains(&world.address), "{table}");
     assert!(!table.contains('\x1b'), "no colour in a pipe: {table:?}");
     assert_eq!((&cluster["is_well"], &cluster["quorum_leader"]), (&true.into(), &broker["id"]));
+    assert!(table.contains(&format!("\nmetadata version: {}\n", cluster["metadata_version"])), "{table}");
     assert_eq!(world.ok(&["cluster", "status"]), table, "and nothing to raise an alarm for");
 }
 
