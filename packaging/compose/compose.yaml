@@ -9,6 +9,9 @@ x-broker: &broker
   security_opt:
     - seccomp=../seccomp.json
     - no-new-privileges:true
+  # io_uring counts its rings and registered buffers as locked memory.
+  ulimits:
+    memlock: -1
   cap_drop: [ALL]
   stop_grace_period: 2m
   restart: unless-stopped

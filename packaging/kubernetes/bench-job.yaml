@@ -18,7 +18,10 @@ spec:
       restartPolicy: Never
       automountServiceAccountToken: false
       securityContext:
+        runAsNonRoot: true
         fsGroup: 1000
+        seccompProfile:
+          type: RuntimeDefault
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -54,6 +57,10 @@ spec:
             requests:
               cpu: "2"
               memory: 1Gi
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop: [ALL]
           volumeMounts:
             - name: results
               mountPath: /results

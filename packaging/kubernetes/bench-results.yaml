@@ -17,11 +17,18 @@ spec:
   automountServiceAccountToken: false
   terminationGracePeriodSeconds: 1
   securityContext:
+    runAsNonRoot: true
     fsGroup: 1000
+    seccompProfile:
+      type: RuntimeDefault
   containers:
     - name: results
       image: registry.example.com/ringlog # Built from packaging/Containerfile.
       command: [sleep, infinity]
+      securityContext:
+        allowPrivilegeEscalation: false
+        capabilities:
+          drop: [ALL]
       volumeMounts:
         - name: results
           mountPath: /results

@@ -61,9 +61,14 @@ def compiled_profile(path):
 
 
 @functools.cache
+def shared_network():
+    return Network(ADDRESSES)
+
+
+@functools.cache
 def hosts_file():
     """Creates the network, and the file that resolves names for the test and for all containers."""
-    Network(ADDRESSES)
+    shared_network()
     for name, text in {"hosts": "", "nsswitch.conf": "hosts: files\n"}.items():
         Path("/run", name).write_text(text)
         execute("mount", "--bind", f"/run/{name}", f"/etc/{name}")

@@ -4,6 +4,7 @@ import base64
 import json
 import re
 import socket
+import ssl
 import urllib.error
 import urllib.request
 
@@ -13,11 +14,14 @@ from containers import PACKAGING, TIMEOUT_SECONDS, Container, execute
 CHART = PACKAGING / "helm/ringlog"
 
 
-def http_get(host, port, path):
+def http_get(host, port, path, scheme="http"):
     """The status and body of the response. The status is None if the server is unreachable."""
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    # The kubelet does not verify certificates either.
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
     try:
-        with opener.open(f"http://{host}:{port}{path}", timeout=TIMEOUT_SECONDS) as response:
+        with opener.open(f"{scheme}://{host}:{port}{path}", timeout=TIMEOUT_SECONDS) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
@@ -105,7 +109,7 @@ class HelmRelease:
     def passes(self, pod, probe):
         ports = {port["name"]: port["containerPort"] for port in self.broker["ports"]}
         if request := self.broker[probe].get("httpGet"):
-            return http_get(pod.address, ports[request["port"]], request["path"])[0] == 200
+            return http_get(pod.address, ports[request["port"]], request["path"], request.get("scheme", "http"))[0] == 200
         with socket.socket() as connection:
             return connection.connect_ex((pod.address, ports[self.broker[probe]["tcpSocket"]["port"]])) == 0
 

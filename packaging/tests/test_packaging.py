@@ -18,6 +18,7 @@ from containers import (
     Container,
     Engine,
     execute,
+    shared_network,
 )
 from orchestrators import (
     CHART,
@@ -126,6 +127,7 @@ class Compose(Case):
     def test_three_brokers_use_io_uring_and_prometheus_scrapes_them(self):
         project = ComposeProject(self.engine, PACKAGING / "compose/compose.yaml")
         brokers = [project.create(f"broker{n}").start(*ENTRYPOINT) for n in (1, 2, 3)]
+        self.assertEqual(project.services["broker1"]["ulimits"], {"memlock": -1})
         prometheus = project.create("prometheus")
         prometheus.mounts |= {f"/usr/local/bin/{tool}": shutil.which(tool) for tool in ("prometheus", "promtool")}
         prometheus.run("promtool", "check", "config", "/etc/prometheus/prometheus.yml")
@@ -158,6 +160,16 @@ class Compose(Case):
         for data in ("confluent", "bitnami/kafka/data"):
             self.assertTrue((self.engine.root / data / "node.json").exists(), data)
 
+    def test_a_node_with_an_empty_volume_does_not_restore_a_deleted_user(self):
+        project = ComposeProject(self.engine, PACKAGING / "compose/compose.yaml")
+        first, second = (project.create(f"broker{n}") for n in (1, 2))
+        for broker in (first, second):
+            broker.env |= {"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@broker1:9192", "KAFKA_CLIENT_USERS": "alice,bob", "KAFKA_CLIENT_PASSWORDS": "a,b"}
+        first.start(*ENTRYPOINT).wait_until_healthy()
+        first.run("ringlog", "user", "delete", "alice", "-y")
+        users = second.start(*ENTRYPOINT).wait_until_healthy().run("ringlog", "user", "list").stdout
+        self.assertTrue("bob" in users and "alice" not in users, users)
+
 
 class Helm(Case):
     def test_objects_refer_to_each_other(self):
@@ -182,7 +194,11 @@ class Helm(Case):
         self.assertEqual([settings[name] for name in config], ["1000000000000", "false", "1", rack])
 
     def test_invalid_values_are_refused(self):
-        for values, message in (({"replicas": 1}, "initialVoters=1"), ({"tls": {"enabled": True}}, "enabled")):
+        for values, message in (
+            ({"replicas": 1}, "initialVoters=1"),
+            ({"tls": {"enabled": True}}, "enabled"),
+            ({"config": {"admin.ssl.truststore.location": "/ca.crt"}}, "client certificate"),
+        ):
             self.assertIn(message, helm_template(values, check=False).stderr)
 
     def test_a_waiting_pod_is_alive_but_not_ready_and_can_be_stopped(self):
@@ -190,10 +206,47 @@ class Helm(Case):
         pod = release.start_pod(0)
         self.engine.wait_for(lambda: release.passes(pod, "livenessProbe"), "the admin port")
         self.assertFalse(release.passes(pod, "startupProbe") or release.passes(pod, "readinessProbe"))
-        health = pod.run("ringlog", "health", "--json", check=False)
+        health = pod.run("ringlog", "health", "--admin", "[::1]:9644", "--json", check=False)
         self.assertEqual(health.returncode, 5, health.stderr)
         self.assertIn("starting", json.loads(health.stdout)["problems"][0])
         self.assertEqual(pod.stop(), 0, pod.log())
+
+    def test_a_sole_voter_waits_for_its_peers(self):
+        release = HelmRelease(self.engine, {"initialVoters": 1})
+        first = release.start_pod(0)
+        self.engine.wait_for(lambda: "test-ringlog-1" in http_get(first.address, 9644, "/health")[1], "pod 0 to miss pod 1")
+        release.wait_until_ready(first, release.start_pod(1), release.start_pod(2))
+
+    def test_an_isolated_pod_is_not_ready(self):
+        release = HelmRelease(self.engine, {})
+        pods = [release.start_pod(index) for index in range(3)]
+        release.wait_until_ready(*pods)
+        self.addCleanup(shared_network().mend_all)
+        for peer in pods[1:]:
+            shared_network().cut(peer.node, pods[0].node)
+        self.engine.wait_for(lambda: not release.passes(pods[0], "readinessProbe"), "the readiness probe to fail")
+        self.assertEqual([http_get(pods[0].address, 9644, path)[0] for path in ("/health", "/health/in-sync")], [200, 503])
+        shared_network().mend_all()
+        release.wait_until_ready(*pods)
+
+    def test_a_pod_with_a_full_disk_is_ready(self):
+        release = HelmRelease(self.engine, {"replicas": 1, "initialVoters": 1, "config": {"ringlog.disk.floor.bytes": 1 << 50}})
+        pod = release.start_pod(0)
+        self.engine.wait_for(lambda: "full" in http_get(pod.address, 9644, "/health")[1], "a full disk")
+        self.assertTrue(release.passes(pod, "startupProbe") and release.passes(pod, "readinessProbe"))
+
+    def test_a_restart_does_not_restore_a_revoked_password(self):
+        values = {"replicas": 1, "initialVoters": 1, "sasl": {"existingSecret": "login"}}
+        release = HelmRelease(self.engine, values, {"login": {"password": "initial"}})
+        pod = release.start_pod(0)
+        release.wait_until_ready(pod)
+        login = ["-b", pod.env["RINGLOG_BROKERS"], "-X", "user=admin", "-X", "pass=initial", "-X"]
+        revoked, kept = (Client(*login, f"sasl.mechanism=SCRAM-SHA-{bits}") for bits in (256, 512))
+        revoked.run("user", "delete", "admin", "--mechanism", "SCRAM-SHA-256", "-y")
+        pod.stop()
+        release.wait_until_ready(release.start_pod(0))
+        kept.run("topic", "list")
+        self.assertNotEqual(revoked.run("topic", "list", check=False).returncode, 0)
 
     def secured_release(self):
         keys, password = self.engine.root / "keys", "p,a]s$(s) \"'"
@@ -201,12 +254,13 @@ class Helm(Case):
         pem = {path.stem: path.read_text() for path in keys.glob("*.pem")}
         key = re.search("-+BEGIN PRIVATE KEY.*END PRIVATE KEY-+\n", pem["pods"], re.DOTALL)[0]
         secrets = {
-            "server": {"tls.key": key, "tls.crt": pem["pods"].replace(key, "")},
+            "server": {"tls.key": key, "tls.crt": pem["pods"].replace(key, ""), "admin.pem": pem["pods"]},
             "peers": {"tls-combined.pem": pem["pods-interbroker"], "ca.crt": pem["interbroker-ca"]},
             "login": {"password": password},
         }
         values = {
             "replicas": 4,
+            "config": {"admin.ssl.keystore.location": "/etc/ringlog/tls/admin.pem"},
             "tls": {"existingSecret": "server"},
             "interbroker": {"tls": {"existingSecret": "peers"}},
             "sasl": {"existingSecret": "login"},

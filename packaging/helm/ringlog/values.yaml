@@ -8,9 +8,12 @@ image:
 
 # Pod N is broker N. Decommission a broker before you remove its pod.
 replicas: 3
-# How many pods create the cluster. Do not change it after the installation: further pods join these.
+# How many pods create the cluster. It cannot change after the installation: further pods join these.
 initialVoters: 3
 clusterDomain: cluster.local
+
+# `helm upgrade` refuses to stop a second broker. To override that once, set the revision that the error names.
+skipChecksAtRevision: 0
 
 # Broker settings, such as `num.partitions: 6`. They override the chart's own.
 # `${env:NAME}` reads a variable of extraEnv, POD_NAME or NODE_ID.
@@ -34,11 +37,12 @@ tls:
   keystoreKey: ""
 
 sasl:
-  # A Secret that enables SCRAM and ACLs. Its key `password` is the initial password of the super user.
+  # A Secret that enables SCRAM and ACLs. Its key `password` is the super user's password in a new cluster.
   existingSecret: ""
   superUser: admin
 
 persistence:
+  # If you raise it later, `helm upgrade` prints the commands that expand the volumes.
   size: 100Gi
   # Empty selects the default class. Use block storage, not NFS.
   storageClass: ""
@@ -66,6 +70,8 @@ terminationGracePeriodSeconds: 120
 podMonitor:
   enabled: false
   labels: {}
+  # How Prometheus verifies the admin port if `config` sets admin.ssl.keystore.location.
+  tlsConfig: {}
 
 podAnnotations: {}
 nodeSelector: {}

@@ -34,7 +34,11 @@ securityContext:
     drop: [ALL]
 {{- end -}}
 
-{{/* No setting depends on `replicas`, so that scaling does not restart the other pods. */}}
+{{- define "ringlog.adminScheme" -}}
+{{ if get .Values.config "admin.ssl.keystore.location" }}HTTPS{{ else }}HTTP{{ end }}
+{{- end -}}
+
+{{/* From three pods on, no setting depends on `replicas`, so scaling does not restart the other pods. */}}
 {{- define "ringlog.settings" -}}
 {{- $voters := list -}}
 {{- range until (int .Values.initialVoters) -}}
@@ -45,8 +49,16 @@ log.dirs: /var/lib/ringlog
 listeners: {{ include "ringlog.protocol" . }}://:9092
 advertised.listeners: {{ include "ringlog.protocol" . }}://${env:POD_NAME}.{{ include "ringlog.domain" . }}:9092
 controller.quorum.voters: {{ join "," $voters }}
+{{- /* A sole voter with an empty volume must ask its peers, or it would create a second cluster. */}}
+{{- if and (eq (int .Values.initialVoters) 1) (gt (int .Values.replicas) 1) }}
+{{- $peers := list }}
+{{- range until (int (min 3 .Values.replicas)) }}
+{{- $peers = append $peers (printf "%s-%d.%s:9192" (include "ringlog.name" $) . (include "ringlog.domain" $)) }}
+{{- end }}
+controller.quorum.bootstrap.servers: {{ join "," $peers }}
+{{- end }}
 interbroker.listen: ":9192"
-admin.listen: 0.0.0.0:9644
+admin.listen: ":9644"
 default.replication.factor: {{ min 3 .Values.initialVoters }}
 min.insync.replicas: {{ min 2 .Values.initialVoters }}
 {{- if .Values.interbroker.tls.existingSecret }}

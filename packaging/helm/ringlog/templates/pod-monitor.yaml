@@ -15,4 +15,8 @@ spec:
     matchLabels: {{- include "ringlog.selector" . | nindent 6 }}
   podMetricsEndpoints:
     - port: admin
+      scheme: {{ include "ringlog.adminScheme" . | lower }}
+      {{- with .Values.podMonitor.tlsConfig }}
+      tlsConfig: {{- toYaml . | nindent 8 }}
+      {{- end }}
 {{- end }}

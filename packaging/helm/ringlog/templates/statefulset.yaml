@@ -1,6 +1,10 @@
 {{- if and .Values.replicas (lt (int .Values.replicas) (int .Values.initialVoters)) }}
 {{- fail "replicas must be at least initialVoters; to install fewer than three brokers, also set initialVoters=1" }}
 {{- end }}
+{{- if get .Values.config "admin.ssl.truststore.location" }}
+{{- fail "the kubelet's probes have no client certificate; remove admin.ssl.truststore.location and restrict the admin port with a NetworkPolicy" }}
+{{- end }}
+{{- include "ringlog.checkUpgrade" . }}
 {{- $name := include "ringlog.name" . }}
 {{- $secrets := dict "tls" .Values.tls.existingSecret "interbroker-tls" .Values.interbroker.tls.existingSecret "sasl" .Values.sasl.existingSecret }}
 apiVersion: apps/v1
@@ -50,7 +54,7 @@ spec:
             - -ec
             - |
               for mechanism in SCRAM-SHA-256 SCRAM-SHA-512; do
-                ringlog cluster init --data /var/lib/ringlog --add-scram "$mechanism=[name=$SUPER_USER]" </etc/ringlog/sasl/password
+                ringlog cluster init --once --data /var/lib/ringlog --add-scram "$mechanism=[name=$SUPER_USER]" </etc/ringlog/sasl/password
               done
           env:
             - name: SUPER_USER
@@ -90,12 +94,13 @@ spec:
             - {name: admin, containerPort: 9644}
           # Holds back rolling updates and evictions until this broker has rejoined its ISRs. Refilling a disk may take a day.
           startupProbe:
-            httpGet: {path: /health/in-sync, port: admin}
+            httpGet: {path: /health/ready, port: admin, scheme: {{ include "ringlog.adminScheme" . | quote }}}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 17280
+          # Fails on isolation, but not on a full disk: clients need the Service to read and to free space.
           readinessProbe:
-            httpGet: {path: /health, port: admin}
+            httpGet: {path: /health/ready, port: admin, scheme: {{ include "ringlog.adminScheme" . | quote }}}
             periodSeconds: 5
             timeoutSeconds: 5
           # Not /health, because a restart does not fix a full disk.
@@ -138,4 +143,4 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.persistence.size | quote }}
+            storage: {{ include "ringlog.claimSize" . | quote }}
