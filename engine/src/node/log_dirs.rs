@@ -7,6 +7,8 @@ use uuid::Uuid;
 
 use super::directory_status::DirectoryStatus;
 use crate::base::CoreId;
+use crate::config::BrokerSettings;
+use crate::controller::LocalCordon;
 use crate::metadata::{BrokerDirectory, DirectoryHealth, locate};
 use crate::shard::SpaceTurns;
 
@@ -39,6 +41,35 @@ impl LogDir {
             status: Arc::default(),
             space_turns: SpaceTurns::default(),
         }
+    }
+}
+
+/// A data directory that cannot be used. The broker repeats its startup with that directory offline.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error(
+    "the log directory {path} is offline ({reason}): repair it or remove it from log.dirs, then restart the broker"
+)]
+pub struct LogDirFailure {
+    /// The directory's absolute path.
+    pub path: String,
+    /// The cause.
+    pub reason: String,
+}
+
+impl LogDirFailure {
+    /// A failure of `dir`, which must not be the metadata directory.
+    #[must_use]
+    pub fn new(dir: &LogDir, reason: &impl ToString) -> LogDirFailure {
+        LogDirFailure { path: dir.path.clone(), reason: reason.to_string() }
+    }
+
+    /// Logs the failure, and returns the directory without cores.
+    #[must_use]
+    pub fn into_offline_dir(self, id: Uuid) -> LogDir {
+        tracing::error!("{self}");
+        let dir = LogDir::new(id, self.path.clone(), 0);
+        dir.status.mark_lost(self.to_string());
+        dir
     }
 }
 
@@ -101,6 +132,11 @@ impl LogDirs {
             health: if dir.cores == 0 { DirectoryHealth::Offline } else { DirectoryHealth::Healthy },
         };
         self.iter().filter(|_| self.len() > 1).map(register).collect()
+    }
+
+    /// The cordon of these directories. `settings` must not include dynamic overrides.
+    pub(super) fn cordon(&self, settings: &BrokerSettings) -> LocalCordon {
+        LocalCordon::new(settings, self.iter().map(|dir| dir.path.clone()).collect())
     }
 
     fn first_core(&self, index: usize) -> u16 {

@@ -8,6 +8,7 @@
 //! | `reachability` | detecting that the voters cannot connect to this broker |
 //! | `membership_fault` | whether this node is in contact, unfenced and voting, for health checks |
 //! | `maintenance` | moving leadership off brokers in maintenance mode |
+//! | `registration` | comparing the data directory with the previous registration |
 //! | `registration_status` | the reason that a starting node has not registered |
 //! | `disk_health` | reporting a failed, slow or full disk |
 //! | `log_dirs` | publishing the health of each log directory |
@@ -17,6 +18,7 @@ mod log_dirs;
 mod maintenance;
 pub(crate) mod membership_fault;
 mod reachability;
+mod registration;
 mod registration_status;
 mod sessions;
 pub(crate) mod state;

@@ -22,6 +22,7 @@
 //! | `error` | the errors of metadata changes |
 //! | `publisher` | the listener that applies committed metadata on each core |
 //! | `metadata_copy` | copying the metadata to a starting broker |
+//! | `restored_controller` | comparing a sole dedicated controller's metadata with that of its brokers |
 //! | `rollback` | detecting a rolled-back directory; preserving the data of a diverged broker |
 //! | `rollback_evidence` | the stored metadata progress of other brokers |
 //! | `voter_set` | reading and changing the voter set |
@@ -42,6 +43,7 @@ pub(crate) mod raft_inbox;
 pub(crate) mod reconnects;
 mod replica_progress;
 pub(crate) mod requested_change;
+pub(crate) mod restored_controller;
 mod rollback;
 pub(crate) mod rollback_evidence;
 pub(crate) mod state;
