@@ -37,7 +37,7 @@ const SCRIPTED: [Bug; 8] = [
     Bug::AcceptStaleResponse,
     Bug::SendUncommittedMetadata,
     Bug::IgnoreReplacedDisk,
-    Bug::DecideBeforeRelaxedFlush,
+    Bug::RelaxTransactionLog,
 ];
 
 /// The features that a cluster bug needs. Enabling only these makes its search short and its seeds cheap.
@@ -134,6 +134,7 @@ fn plan(bug: Bug, seed: u64) -> Box<dyn SimulationPlan> {
         | Bug::ReplayWithoutMarkers
         | Bug::NameAbortedTooLate
         | Bug::KeepAborted
+        | Bug::RelaxTransactions
         | Bug::TransactionsNotCut => Box::new(transactions::Plan::of(seed)),
         _ => Box::new(Plan::of(seed)),
     }

@@ -241,8 +241,10 @@ bugs! {
     OmitRelaxedMark,
     /// A flush of the relaxed lane omits all but its newest file.
     FlushNewestRelaxedFile,
-    /// A transaction is decided before its records in the relaxed lane are flushed.
-    DecideBeforeRelaxedFlush,
+    /// Transactional batches and markers of relaxed topics are acknowledged without a flush.
+    RelaxTransactions,
+    /// `__transaction_state` follows a relaxed `flush.messages`.
+    RelaxTransactionLog,
     /// A deferred range also uses the batches that had its positions before a truncation.
     MapTruncatedBatches,
     /// A checkpoint omits the deferred ranges.

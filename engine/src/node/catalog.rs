@@ -7,7 +7,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::process::Node;
-use crate::base::{PartitionKey, SharedMap, TopicId};
+use crate::base::{Bug, PartitionKey, SharedMap, TopicId, planted};
 use crate::config::{BrokerSettings, ConfigError, ShareGroupConfig, TopicSettings, topic};
 use crate::group::partition_of;
 use crate::metadata::{ConfigResource, Image, Partition, Topic};
@@ -181,7 +181,7 @@ impl Catalog {
 }
 
 fn resolve(topic: &Arc<Topic>, broker: &BrokerSettings, default_settings: &Rc<TopicSettings>) -> TopicEntry {
-    let (settings, ignored) = match topic.configs.is_empty() {
+    let (mut settings, ignored) = match topic.configs.is_empty() {
         true => (default_settings.clone(), Vec::new()),
         false => {
             let (settings, ignored) = topic::stored(&topic.configs, broker);
@@ -194,6 +194,10 @@ fn resolve(topic: &Arc<Topic>, broker: &BrokerSettings, default_settings: &Rc<To
             %error,
             "ignoring a topic setting that is no longer valid; change or delete it"
         );
+    }
+    // A coordinator that forgot a transaction in a power loss would never end it, or would end it with another outcome.
+    if topic.name == TRANSACTIONS_TOPIC && settings.is_relaxed() && !planted(Bug::RelaxTransactionLog) {
+        Rc::make_mut(&mut settings).flush_messages = 1;
     }
     let internal = INTERNAL_TOPICS.contains(&&*topic.name);
     TopicEntry { topic: topic.clone(), settings, internal, ignored: ignored.len() }

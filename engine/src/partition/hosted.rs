@@ -81,6 +81,8 @@ pub(crate) struct Partition<D: Disk> {
     pub(crate) last_batch_bytes: u32,
     /// The journal lane of the most recent batches.
     pub(crate) lane: Lane,
+    /// Until this time, a recent transaction keeps a relaxed partition in the durable lane.
+    pub(crate) durable_until: Instant,
     /// The ranges of `written` whose bytes are still in journal files.
     pub(crate) deferred: DeferredRanges,
     /// The holder of the write lock is backfilling, and may therefore be writing to a closed segment.
@@ -248,6 +250,7 @@ impl<D: Disk> Partition<D> {
             largest_extent_bytes: 0,
             last_batch_bytes: 0,
             lane: Lane::Durable,
+            durable_until: Instant(0),
             deferred: state.deferred,
             backfilling: false,
             backfill_retry_at: Instant(0),
@@ -389,7 +392,7 @@ impl<D: Disk> Partition<D> {
 
     /// Whether appending `records` more records requires a flush before the acknowledgement.
     pub(crate) fn needs_flush(&self, records: u64) -> bool {
-        !self.settings.is_relaxed() || self.relaxed_records + records >= self.settings.flush_messages
+        self.lane == Lane::Durable || self.relaxed_records + records >= self.settings.flush_messages
     }
 
     /// Whether this follower is quarantined until a leader determines its log end. Its files may hold records that

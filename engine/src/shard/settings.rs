@@ -1,5 +1,7 @@
 //! The inputs for building a shard: its settings and its checkpointed state.
 
+use std::time::Duration;
+
 use super::space::admission::SpaceLimits;
 use super::space::turns::SpaceTurns;
 use crate::base::CoreId;
@@ -27,6 +29,8 @@ pub struct ShardSettings {
     pub extent_bytes_min: usize,
     /// Replaces `extent_bytes_min` in a reused segment file, where an extent needs no separate flush.
     pub extent_bytes_min_reused: usize,
+    /// How long a relaxed partition stays in the durable lane after a transactional batch or marker.
+    pub durable_after_transaction: Duration,
     /// Deleted segment files smaller than this are not kept for reuse.
     pub reuse_bytes_min: u64,
     /// Closed segments smaller than this are replicated through the follower's journal instead of as a segment copy.
@@ -57,6 +61,10 @@ const EXTENT_BYTES_MIN: usize = IO_BYTES_MAX / 2;
 /// With 64 KiB batches, extents give 1.3 to 1.6 times the throughput.
 const EXTENT_BYTES_MIN_REUSED: usize = 40 * 1024;
 
+/// Entering the durable lane holds a partition's appends back for one flush. This time is far longer than a flush, so
+/// non-transactional producers can neither starve a waiting transaction nor cause a lane change for each batch.
+const DURABLE_AFTER_TRANSACTION: Duration = Duration::from_secs(10);
+
 /// The default minimum size for copying a closed segment directly to a follower's files. Adopting the copy takes eight
 /// flushes, and a disk writes about this many bytes in that time.
 pub const ADOPTED_BYTES_MIN: u32 = 512 * 1024;
@@ -72,6 +80,7 @@ impl Default for ShardSettings {
             frame_bytes_early: 256 * 1024,
             extent_bytes_min: EXTENT_BYTES_MIN,
             extent_bytes_min_reused: EXTENT_BYTES_MIN_REUSED,
+            durable_after_transaction: DURABLE_AFTER_TRANSACTION,
             reuse_bytes_min: 1024 * 1024,
             adopted_bytes_min: ADOPTED_BYTES_MIN,
             producer_expiration_ms: 86_400_000,

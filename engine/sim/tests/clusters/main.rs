@@ -19,6 +19,7 @@ mod metadata_faults;
 mod monitoring;
 mod planted_bugs;
 mod reassign;
+mod relaxed_transactions;
 mod replication;
 mod roles;
 mod shard_costs;

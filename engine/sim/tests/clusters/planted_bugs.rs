@@ -190,11 +190,8 @@ fn a_fetch_between_the_high_watermark_and_the_log_end_is_in_range() {
 }
 
 #[test]
-fn a_coordinator_flushes_the_relaxed_records_of_a_transaction() {
-    holds_only_without(
-        Bug::DecideBeforeRelaxedFlush,
-        crate::lanes::committed_transactions_survive_a_power_loss,
-    );
+fn the_transaction_log_is_durable_on_a_relaxed_broker() {
+    holds_only_without(Bug::RelaxTransactionLog, crate::relaxed_transactions::survive_with_relaxed_defaults);
 }
 
 #[test]

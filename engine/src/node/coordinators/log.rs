@@ -7,7 +7,6 @@ use super::state::CoordinatorRuntime;
 use crate::base::{Bug, LeaderEpoch, PartitionKey, ProducerId, Verification, planted};
 use crate::io::Runtime;
 use crate::log::producers::ProducerError;
-use crate::node::catalog::TRANSACTIONS_TOPIC;
 use crate::record::{BatchHeader, EndMarker, Records, payload};
 use crate::shard::{AppendError, AppendPurpose, Appended, FetchError, LogLoader, Marker, Ticket};
 
@@ -85,10 +84,6 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
     ) -> Result<(), CoordinatorAppendFailure> {
         if batch.len() > crate::config::BATCH_BYTES_MAX as usize {
             return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooLarge));
-        }
-        // A power loss must not keep a transaction's outcome and drop its records or markers in relaxed topics.
-        if M::TOPIC == TRANSACTIONS_TOPIC && self.shard.journal().flush_transactions().await.is_err() {
-            return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::NotCoordinator));
         }
         let attempt = || match verification {
             None => self.shard.appender().append_for(AppendPurpose::Commit, self.context.now(), key, batch),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::state::{AppendState, Appender, LargeBatch};
 use crate::base::{LeaderEpoch, Now, Offset, PartitionKey, Site, Verification, buggify};
 use crate::io::{BLOCK, Disk, IO_BYTES_MAX, WRITER_SHARE};
-use crate::journal::{BatchPlacement, FRAME_BYTES_MAX, Lane};
+use crate::journal::{BatchPlacement, FRAME_BYTES_MAX};
 use crate::log::ProducerTable;
 use crate::log::producers::{ProducerError, SequenceVerdict};
 use crate::partition::assignment::Role;
@@ -239,7 +239,8 @@ impl<D: Disk> Appender<D> {
         let (large, reserve, wanted) =
             (is_large(batch, disk), reserved_pool_bytes(disk), required_pool_bytes(batch, disk));
         let partition = table.partition(slot).expect("by_key contains only hosted partitions");
-        let lane = self.journal.enter_lane(partition).ok_or(AppendError::Backpressure)?;
+        let header = BatchHeader::peek(batch).expect("a validated batch has a header");
+        let lane = self.journal.enter_lane(partition, header, now.mono).ok_or(AppendError::Backpressure)?;
         // A large batch may join a non-empty frame. Otherwise a steady stream of small batches would starve it.
         let frame_bytes = if large { FRAME_BYTES_MAX } else { FRAME_BYTES_TARGET };
         let force_new_frame = !self.journal.frame(lane).is_empty() && buggify(Site::FrameAlone);
@@ -249,7 +250,6 @@ impl<D: Disk> Appender<D> {
         if !large && disk.pool_free() < wanted {
             self.buffer.evict(table, wanted - disk.pool_free(), disk);
         }
-        let header = BatchHeader::peek(batch).expect("a validated batch has a header");
         let too_many_transactions =
             matches!(origin, AppendOrigin::Local(..)) && table.exceeds_open_transaction_limit(slot, header);
         let sequence = self.journal.sequence(lane);
@@ -348,9 +348,6 @@ impl<D: Disk> Appender<D> {
         if extent {
             self.env.stats().extents += 1;
             self.journal.count_extent();
-        }
-        if lane == Lane::Relaxed && header.attributes().is_transactional() {
-            self.journal.note_transactional(sequence);
         }
         let ticket = Ticket::new(lane, sequence);
         if large {

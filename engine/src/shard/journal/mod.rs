@@ -11,7 +11,7 @@
 //! |---|---|---|
 //! | Writes | direct | through the page cache |
 //! | A frame is acknowledged | after its flush | after its write; after a flush if it reaches `flush.messages` |
-//! | Batches and high watermarks of | durable topics | relaxed topics |
+//! | Batches and high watermarks of | durable topics, and partitions with recent transactions | other relaxed partitions |
 //! | State and log start entries of | all topics | none |
 //! | Files exist | always | from the first use until a clean shutdown |
 //!
@@ -26,8 +26,8 @@
 //!    lie beyond the recovered log end, and the log resumes at that offset.
 //! 4. A checkpoint covers the frames that both lanes had acknowledged at one instant, so a batch and the later log start
 //!    entry that deletes it are covered in that order.
-//! 5. A transaction coordinator flushes the transactional batches and markers in its core's relaxed lane before it
-//!    appends to its own log. On that core, a decision never outlives its records, nor a completion its markers.
+//! 5. Transactional batches and markers always go to the durable lane, on leaders and followers. A coordinator's decision
+//!    therefore never outlives the transaction's records, nor its completion the markers.
 //! 6. A [guard file](crate::journal::LANE_GUARD_NAME), which releases without lanes reject, precedes the first relaxed
 //!    frame. A clean shutdown deletes the relaxed files once both checkpoints cover them, and then the guard.
 //!

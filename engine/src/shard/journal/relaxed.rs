@@ -9,11 +9,11 @@ use futures_util::future::join;
 use smallvec::SmallVec;
 
 use super::state::Journal;
-use super::ticket::Offline;
-use crate::base::{Bug, Now, Site, buggify, planted};
+use crate::base::{Bug, Instant, Now, Site, buggify, planted};
 use crate::io::{Disk, DiskResult};
 use crate::journal::Lane;
 use crate::partition::hosted::Partition;
+use crate::record::BatchHeader;
 
 /// The maximum number of files to flush individually. Segment writes wait for a flush once too many files are
 /// unflushed, and producers wait for segment writes. With 10,000 partitions, 1,700 flushes stalled producers for 0.2 s,
@@ -23,8 +23,22 @@ const INDIVIDUAL_FLUSHES_MAX: usize = 256;
 impl<D: Disk> Journal<D> {
     /// Returns the lane for a partition's next batch, or `None` while its entries in the other lane await a flush. The
     /// caller must then apply backpressure.
-    pub(in crate::shard) fn enter_lane(&self, partition: &mut Partition<D>) -> Option<Lane> {
-        let lane = if partition.settings.is_relaxed() { Lane::Relaxed } else { Lane::Durable };
+    pub(in crate::shard) fn enter_lane(
+        &self,
+        partition: &mut Partition<D>,
+        header: &BatchHeader,
+        now: Instant,
+    ) -> Option<Lane> {
+        let lane = if !partition.settings.is_relaxed() {
+            Lane::Durable
+        } else if header.attributes().is_transactional() && !planted(Bug::RelaxTransactions) {
+            partition.durable_until = now.after(self.env.settings().durable_after_transaction);
+            Lane::Durable
+        } else if now < partition.durable_until {
+            Lane::Durable
+        } else {
+            Lane::Relaxed
+        };
         if lane == partition.lane {
             return Some(lane);
         }
@@ -45,26 +59,6 @@ impl<D: Disk> Journal<D> {
         if self.lane_change_waits.take() {
             self.env.signals.capacity_freed.notify();
         }
-    }
-
-    /// Records that relaxed frame `sequence` has a transactional batch or a marker.
-    pub(in crate::shard) fn note_transactional(&self, sequence: u64) {
-        self.unflushed.borrow_mut().last_transactional = sequence;
-    }
-
-    /// Waits until the transactional batches and markers appended to the relaxed lane so far survive a power loss.
-    ///
-    /// # Errors
-    /// Returns [`Offline`] if the journal cannot be written or the shard is closing.
-    pub async fn flush_transactions(&self) -> Result<(), Offline> {
-        let last = self.unflushed.borrow().last_transactional;
-        while last > 0 && !planted(Bug::DecideBeforeRelaxedFlush) && !self.ensure_flushed(last) {
-            if self.health.is_offline() || self.health.is_closing() {
-                return Err(Offline);
-            }
-            self.env.signals.files.wait().await;
-        }
-        Ok(())
     }
 
     /// Whether the relaxed frames up to `sequence` survive a power loss. If not, this schedules their flush.

@@ -36,8 +36,6 @@ pub(super) struct Unflushed {
     pub(super) files: Vec<u32>,
     /// Frames up to this one are flushed as soon as they are written.
     pub(super) requested: u64,
-    /// The last frame with a transactional batch or a marker.
-    pub(super) last_transactional: u64,
     /// An I/O error may have dropped frames up to this one. No later flush makes them durable, only a checkpoint.
     pub(super) suspect: u64,
     /// A background flush failed, so the lane must move to another file.

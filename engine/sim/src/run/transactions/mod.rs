@@ -14,6 +14,7 @@
 //! - The last stable offset is the first offset of the earliest transaction that is open or whose marker is above
 //!   the high watermark. Without such a transaction it is the high watermark. Only truncation lowers it.
 //! - A `read_committed` consumer receives every committed record, and none from an open or aborted transaction.
+//! - A power loss takes no acknowledged transactional batch or marker, even from a relaxed topic.
 //! - Each open transaction is tracked with its producer epoch and first offset.
 //!
 //! With disk faults a read, truncation or startup may fail, but successful results must still be correct. Once

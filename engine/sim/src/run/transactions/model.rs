@@ -31,7 +31,7 @@ pub(super) struct AcceptedBatch {
     pub(super) what: BatchRole,
     /// Its acknowledgement left, or a consumer saw it: it may never go away again.
     pub(super) promised: bool,
-    /// The `flush.messages` under which it was appended.
+    /// The `flush.messages` under which it was appended. It is always 1 for transactional batches and markers.
     pub(super) flush_messages: u64,
 }
 
@@ -112,9 +112,8 @@ impl Model {
         let promised = self.given.values().filter(|given| given.promised);
         let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)), had_errors);
         self.given.iter_mut().for_each(|(base, given)| given.promised = *base < flushed);
-        // Losing a marker reopens its transaction, wherever that began.
         if self.given.range(flushed..).any(|(_, given)| given.flush_messages > 1) {
-            self.stable = 0;
+            self.stable = self.stable.min(flushed);
         }
     }
 

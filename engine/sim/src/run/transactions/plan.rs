@@ -66,7 +66,6 @@ impl Plan {
             ops.push(Op { after, act: Act::Crash { end, stop, spread: random.bits() } });
         }
         if random.coin() {
-            // Like truncation, a power loss could reopen a transaction whose aborted records compaction has removed.
             insert_changes(&mut ops, &mut random, |random| Act::SetDurability {
                 partition: draw_uncompacted(random),
                 flush_messages: draw_flush_messages(random),

@@ -240,7 +240,7 @@ impl Run {
             producer,
             epoch: client.epoch,
             next_sequence: client.next_sequence + records,
-            flush_messages: self.partitions[partition].hosted.settings.flush_messages,
+            flush_messages: if alone { self.partitions[partition].hosted.settings.flush_messages } else { 1 },
             what: if alone { BatchRole::Alone } else { BatchRole::Data },
             promised: false,
         };
@@ -268,7 +268,7 @@ impl Run {
             producer,
             epoch,
             next_sequence: if raises { 0 } else { client.next_sequence },
-            flush_messages: self.partitions[partition].hosted.settings.flush_messages,
+            flush_messages: 1,
             what: BatchRole::End(EndMarker { committed, coordinator_epoch: COORDINATOR_EPOCH }),
             promised: false,
         };
@@ -420,6 +420,8 @@ impl Run {
             extent_bytes_min_reused: BLOCK,
             backlog_bytes_max: self.backlog_limit,
             retention_check_interval_ms: 100,
+            // Short enough for partitions to return to the relaxed lane between transactions.
+            durable_after_transaction: Duration::from_millis(3),
             ..ShardSettings::default()
         };
         self.world.begin_life(true);
