@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use engine::io::DiskSpace;
 use rustix::fs::FlockOperation;
 
-use crate::blocking_fs;
+use crate::{blocking_fs, past_errors};
 
 /// Held for as long as this process may write to the directory.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ pub enum DataDirError {
 impl DataDir {
     /// Creates the directory if need be, durably, and takes its lock: a `flock` on the file
     /// `lock`, which holds the process number as text. The lock ends with the process, however
-    /// that ends.
+    /// that ends. Write errors from before this call are logged, and do not fail later flushes.
     ///
     /// # Errors
     /// [`DataDirError::Held`] names the holder.
@@ -76,6 +76,7 @@ impl DataDir {
             }
             Err(e) => return Err(failed(e.into())),
         }
+        past_errors::clear(path);
         let mut write_pid = || {
             lock.set_len(0)?;
             lock.rewind()?;

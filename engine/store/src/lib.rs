@@ -27,6 +27,7 @@
 //! | `blocking_fs` | calls that run on blocking threads, such as rename, list and directory fsync |
 //! | [`file_system`] | unsuitable file systems and mount options |
 //! | [`data_dir`] | the data directory lock and the direct I/O probe |
+//! | `past_errors` | clears the write errors that the kernel stored for an earlier process |
 //! | `read_only` | [`ReadOnlyDisk`]: reads a data directory without a runtime |
 //! | `dir_watch` | detects a removed or replaced data directory |
 //!
@@ -60,6 +61,7 @@ mod glommio_region;
 mod in_place;
 mod memory;
 mod page_cache;
+mod past_errors;
 mod pool;
 mod read_only;
 mod ring;

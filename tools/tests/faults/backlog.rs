@@ -180,9 +180,6 @@ fn the_backlog_outlives_a_failed_journal() {
         until_within(2 * PATIENCE, "the kill will leave a backlog", || backlog_bytes(&broker) > 0);
         broker.kill();
     });
-    // Linux reports a past write error to the next sync of the file system, which would fail one start.
-    let synced = rustix::fs::syncfs(std::fs::File::open(rig.data()).expect("the data directory"));
-    eprintln!("file system sync after the write errors: {synced:?}");
     assert_nothing_lost(&start(&rig.data(), &[]), &mut producers);
 }
 

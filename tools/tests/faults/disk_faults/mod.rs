@@ -2,6 +2,7 @@
 //!
 //! The rig needs root, loop devices, and the Debian packages nbdkit, libnbd-bin, fuse3 and e2fsprogs.
 
+use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,49 @@ fn patient(process: &Process) -> Client {
     let client = process.client();
     client.stream.set_read_timeout(Some(crate::process::PATIENCE * 2)).expect("a timeout");
     client
+}
+
+#[test]
+fn the_first_start_after_an_unreported_write_error_succeeds() {
+    let rig = Rig::with(Fault::Errors);
+    let mut process = Process::start(&rig.data(), "0", &SETTINGS);
+    for (topic, flush_messages) in [("durable", "1"), ("relaxed", "1000000")] {
+        assert_eq!(
+            process.client().create_topic(topic, 1, &[("flush.messages", flush_messages)]),
+            ErrorCode::None
+        );
+    }
+    for (offset, is_synced_by_another_process) in (0..).zip([false, true]) {
+        assert_eq!(process.client().produce("durable", 0, -1, &batch(&[b"kept"])), (ErrorCode::None, offset));
+        assert_eq!(process.client().produce("relaxed", 0, -1, &batch(&[b"cached"])).0, ErrorCode::None);
+        process.kill();
+        rig.fail_writes(true);
+        let files = std::fs::read_dir(rig.data().join("cores/0")).expect("the core's directory");
+        let files = files.map(|entry| entry.expect("an entry").path().display().to_string());
+        let failed = files.filter(|path| path.contains("journal-relaxed-")).filter(|path| {
+            // Another test's sync may have written the pages, so dirty one again. A direct read then forces its
+            // writeback, but leaves the error stored for the next flush.
+            let dd = |args: [&str; 2]| {
+                let output = Command::new("dd")
+                    .args([&format!("if={path}"), "bs=4096", "count=1"])
+                    .args(args)
+                    .output();
+                output.expect("dd runs").status.success()
+            };
+            assert!(dd([&format!("of={path}"), "conv=notrunc"]));
+            !dd(["of=/dev/null", "iflag=direct"])
+        });
+        assert!(failed.count() > 0, "no writeback failed");
+        rig.fail_writes(false);
+        if is_synced_by_another_process {
+            let data = std::fs::File::open(rig.data()).expect("the data directory");
+            assert_eq!(rustix::fs::syncfs(data), Err(rustix::io::Errno::IO));
+        }
+        process = Process::start(&rig.data(), "0", &SETTINGS);
+        until("the error is logged", || process.said().contains("failed before startup"));
+    }
+    assert_eq!(values(&process.client().fetch("durable", 0, 0, Want::default()).2).len(), 2);
+    process.stop();
 }
 
 #[test]

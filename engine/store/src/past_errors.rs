@@ -1,0 +1,49 @@
+//! Clears the write errors that the kernel has stored for an earlier process.
+//!
+//! Linux keeps a failed writeback on its file and on its file system until some process has been told of it. After a
+//! kill, that would be the first flush of the next start, even though the disk works again. Clearing the errors hides
+//! nothing from recovery, which already assumes that the earlier process's last flushes failed. A disk that still fails
+//! reports new errors.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::path::Path;
+
+/// Clears and logs the stored errors of a data directory. Call this before writing anything that must be durable.
+pub(crate) fn clear(dir: &Path) {
+    let of_file_system =
+        File::open(dir).ok().and_then(|dir| rustix::fs::syncfs(dir).err()).map(io::Error::from);
+    // Another process may have taken the file system's error. The relaxed journals are always checked, because only
+    // they are written through the page cache without an immediate flush.
+    let root = if of_file_system.is_some() { dir.to_owned() } else { dir.join("cores") };
+    if let Some(error) = clear_tree(&root).or(of_file_system) {
+        tracing::warn!(
+            directory = %dir.display(),
+            %error,
+            "a write to this file system failed before startup, so unflushed records of relaxed topics may be lost; \
+             check the disk and the kernel log"
+        );
+    }
+}
+
+/// Returns one of the errors. Entries that cannot be opened are left for recovery to report.
+fn clear_tree(dir: &Path) -> Option<io::Error> {
+    let mut error = take_error(dir);
+    for entry in fs::read_dir(dir).into_iter().flatten().map_while(Result::ok) {
+        error = error.or(match entry.file_type() {
+            Ok(kind) if kind.is_dir() => clear_tree(&entry.path()),
+            Ok(kind) if kind.is_file() => take_error(&entry.path()),
+            _ => None,
+        });
+    }
+    error
+}
+
+/// Unlike `fsync`, this does not flush the device's cache for each file.
+fn take_error(path: &Path) -> Option<io::Error> {
+    let file = File::open(path).ok()?;
+    // SAFETY: the descriptor is open, and the call takes no pointers.
+    let result = unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WAIT_BEFORE) };
+    (result != 0).then(io::Error::last_os_error)
+}
