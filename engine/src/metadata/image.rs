@@ -379,7 +379,7 @@ impl Image {
     }
 
     /// Replaces the state of an existing partition without a record. The result must never be stored or replicated.
-    pub(crate) fn override_partition(&mut self, key: PartitionKey, state: &Partition) {
+    pub fn override_partition(&mut self, key: PartitionKey, state: &Partition) {
         Arc::make_mut(&mut self.0).topics.set(key, state);
     }
 

@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
+use engine::shard::Shard;
+
 use super::Op;
+use crate::disk::SimDisk;
 use crate::random::Random;
+use crate::world::World;
 
 /// A `flush.messages` that no run reaches.
 pub(super) const NEVER_FLUSHED: u64 = 1_000_000;
@@ -29,9 +33,17 @@ pub(super) fn insert_changes<A>(ops: &mut Vec<Op<A>>, random: &mut Random, draw:
 /// `promised` yields the end offset of each acknowledged or consumed batch, with the `flush.messages` under which it was
 /// appended. Fewer than that many records up to its end may be lost, so a durable batch also protects all earlier ones.
 ///
-/// Only durable batches count if the disk `had_errors`: a failed flush may drop relaxed frames that were already
-/// acknowledged, and later flushes do not close that gap until the next checkpoint.
-pub(super) fn flushed_end(promised: impl Iterator<Item = (i64, u64)>, had_errors: bool) -> i64 {
-    let promised = promised.filter(|(_, flush_messages)| *flush_messages == 1 || !had_errors);
+/// Only durable batches count while a shard [`awaits_checkpoint`].
+pub(super) fn flushed_end(promised: impl Iterator<Item = (i64, u64)>, awaits_checkpoint: bool) -> i64 {
+    let promised = promised.filter(|(_, flush_messages)| *flush_messages == 1 || !awaits_checkpoint);
     promised.map(|(end, flush_messages)| end.saturating_sub_unsigned(flush_messages - 1)).fold(0, i64::max)
+}
+
+/// Whether a shard is between an I/O error in its relaxed lane and the next checkpoint. The error may have dropped
+/// acknowledged frames, and later flushes do not close that gap.
+pub(super) fn awaits_checkpoint<'a>(
+    world: &World,
+    shards: impl IntoIterator<Item = &'a Shard<SimDisk>>,
+) -> bool {
+    world.has_errors() && shards.into_iter().any(|shard| shard.journal().has_suspect_frames())
 }

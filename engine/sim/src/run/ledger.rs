@@ -144,9 +144,9 @@ impl Ledger {
     }
 
     /// Withdraws the promises for batches that `flush.messages` allows a power loss to take.
-    pub(crate) fn forgive(&mut self, had_errors: bool) {
+    pub(crate) fn forgive(&mut self, awaits_checkpoint: bool) {
         let promised = self.given.values().filter(|given| given.promised);
-        let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)), had_errors);
+        let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)), awaits_checkpoint);
         self.given.iter_mut().for_each(|(base, given)| given.promised = *base < flushed);
         self.forgiven = true;
     }

@@ -10,6 +10,7 @@ use engine::shard::Shard;
 
 use super::Outcome;
 use super::backlog::check_limit;
+use super::durability::awaits_checkpoint;
 use super::fault_atlas::FaultAtlas;
 use super::incarnation::MachineIncarnation;
 use super::keep::ActSelection;
@@ -51,6 +52,8 @@ pub(super) struct Machine {
     /// What was damaged on the disk: it may be lost, but not in silence.
     pub(super) atlas: FaultAtlas,
     pub(super) errors: Act,
+    /// The result of [`awaits_checkpoint`] at the last stop. It also applies to interrupted recoveries.
+    awaits_checkpoint: bool,
 }
 
 pub(super) const NO_ERRORS: Act = Act::Errors { eio_ppm: 0, stall_ppm: 0, only: None };
@@ -81,6 +84,7 @@ impl Machine {
             story: Story::default(),
             atlas: FaultAtlas::default(),
             errors: NO_ERRORS,
+            awaits_checkpoint: false,
             scene: scene.clone(),
         }
     }
@@ -118,6 +122,7 @@ impl Machine {
     fn stopped_by_itself(&mut self, life: MachineIncarnation) -> Result<Option<MachineIncarnation>, String> {
         self.story.stops_at_steps += 1;
         life.shards.iter().for_each(|shard| self.story.count_journal(&shard.stats(), true));
+        self.awaits_checkpoint = awaits_checkpoint(&self.world, &life.shards);
         self.fall(true);
         drop(life);
         self.start(None)
@@ -293,6 +298,7 @@ impl Machine {
             self.story.extents += stats.extents;
             maintenance::judge(shard, self.scene.weather == FaultProfile::Fair, &mut self.story)?;
         }
+        self.awaits_checkpoint = awaits_checkpoint(&self.world, &life.shards);
         self.fall(crash.end != StopKind::Kill);
         if let Some(spread) = crash.spread {
             self.spread(&mut Random::new(spread));
@@ -321,7 +327,7 @@ impl Machine {
     pub(super) fn stopped(&mut self, power: bool) {
         self.tell_time();
         self.story.crashes += 1;
-        self.topics.iter().for_each(|t| t.crashed(power, self.world.has_errors()));
+        self.topics.iter().for_each(|t| t.crashed(power, self.awaits_checkpoint));
     }
 
     fn spread(&mut self, random: &mut Random) {

@@ -148,14 +148,14 @@ impl Topic {
 
     /// What a crash means to the clients: an idempotent one will send again what was not answered,
     /// the other will never know.
-    pub(super) fn crashed(&self, power: bool, had_errors: bool) {
+    pub(super) fn crashed(&self, power: bool, awaits_checkpoint: bool) {
         self.orders.borrow_mut().clear();
         if self.producer.is_none() {
             self.unanswered.borrow_mut().clear();
         }
         self.ledger.borrow_mut().begin_life();
         if power && self.was_relaxed.get() {
-            self.ledger.borrow_mut().forgive(had_errors);
+            self.ledger.borrow_mut().forgive(awaits_checkpoint);
             self.hosted.borrow_mut().leader_epoch.0 += 1;
         }
     }

@@ -135,7 +135,8 @@ impl<D: Disk> Journal<D> {
     }
 
     /// Whether an I/O error may have dropped relaxed frames that no checkpoint covers yet.
-    pub(super) fn has_suspect_frames(&self) -> bool {
+    #[must_use]
+    pub fn has_suspect_frames(&self) -> bool {
         self.unflushed.borrow().suspect > self.state(Lane::Relaxed).ring.covered()
     }
 

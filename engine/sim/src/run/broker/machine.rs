@@ -22,6 +22,7 @@ use crate::faults::{Buggify, CrashPoint};
 use crate::node::{SimNode, setup};
 use crate::random::Random;
 use crate::run::backlog::check_limit;
+use crate::run::durability::awaits_checkpoint;
 use crate::run::keep::ActSelection;
 use crate::run::plan::{self as disk, Crash, FaultProfile, StopKind};
 use crate::run::story::Story;
@@ -73,6 +74,8 @@ pub(super) struct Machine {
     /// The backlog limit of the last start.
     backlog_limit: Option<u64>,
     errors: disk::Act,
+    /// The result of [`awaits_checkpoint`] at the last stop. It also applies to interrupted recoveries.
+    awaits_checkpoint: bool,
     damage: Rc<InjectedCorruption>,
     topics: Rc<Topics>,
     producers: Vec<Rc<Producer>>,
@@ -118,6 +121,7 @@ impl Machine {
             is_unclean: false,
             backlog_limit: None,
             errors: NO_ERRORS,
+            awaits_checkpoint: false,
             damage: Rc::default(),
             producers: (0..PRODUCERS).map(|number| Rc::new(Producer::new(number))).collect(),
             crew: Rc::new(GroupClients::new()),
@@ -310,6 +314,8 @@ impl Machine {
 
     /// Checks the backlog limit and collects the journal counters of a broker that is about to go down.
     fn check_journals(&mut self, life: &BrokerIncarnation, is_closed: bool) -> CheckResult {
+        let shards = life.clients.node.cores.iter().map(|core| &core.shard);
+        self.awaits_checkpoint = awaits_checkpoint(&self.world, shards);
         life.clients.node.cores.iter().try_for_each(|core| {
             self.story.count_journal(&core.shard.stats(), !is_closed);
             check_limit(&core.shard, self.backlog_limit, is_closed)
@@ -334,7 +340,7 @@ impl Machine {
         self.topics
             .all()
             .iter()
-            .for_each(|partition| partition.stopped(power && !is_closed, self.world.has_errors()));
+            .for_each(|partition| partition.stopped(power && !is_closed, self.awaits_checkpoint));
     }
 
     fn acknowledged(&self) -> u64 {

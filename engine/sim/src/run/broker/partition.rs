@@ -225,12 +225,12 @@ impl Partition {
     }
 
     /// The broker stopped.
-    pub(super) fn stopped(&self, power: bool, had_errors: bool) {
+    pub(super) fn stopped(&self, power: bool, awaits_checkpoint: bool) {
         let mut ledger = self.ledger.borrow_mut();
         ledger.begin_life();
         if power && self.may_be_relaxed {
-            ledger.forgive(had_errors);
-            let flushed = flushed_end(self.acknowledged.borrow().iter().copied(), had_errors);
+            ledger.forgive(awaits_checkpoint);
+            let flushed = flushed_end(self.acknowledged.borrow().iter().copied(), awaits_checkpoint);
             self.acknowledged.borrow_mut().retain(|(end, _)| *end <= flushed);
             self.ahead.borrow_mut().retain(|base, _| *base < flushed);
         }

@@ -55,8 +55,17 @@ pub(super) fn check_directories_online(brokers: &Brokers, partition: &Partition)
     }
 }
 
-/// False while a broker overrides a replica's directory in its own image and has yet to commit that correction.
-pub(super) fn is_committed(image: &Image) -> bool {
-    let partitions = image.topics().flat_map(|topic| &topic.partitions);
-    partitions.flat_map(|state| &state.directories).all(|replica| replica.move_id != UNCOMMITTED_DIRECTORY)
+/// Whether two brokers' images agree, except on the directories of replicas whose correction is not yet committed.
+pub(super) fn images_agree(images: [&Image; 2]) -> bool {
+    let mut masked = images.map(Image::clone);
+    for (key, state) in images.iter().flat_map(|image| image.topics()).flat_map(|topic| topic.keyed()) {
+        for pending in state.directories.iter().filter(|replica| replica.move_id == UNCOMMITTED_DIRECTORY) {
+            for image in &mut masked {
+                let Some(mut state) = image.partition(key).cloned() else { return false };
+                state.set_directory(pending.node, pending.directory, UNCOMMITTED_DIRECTORY);
+                image.override_partition(key, &state);
+            }
+        }
+    }
+    masked[0] == masked[1]
 }

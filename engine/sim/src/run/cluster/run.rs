@@ -11,7 +11,7 @@ use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
 use super::invariants::{check_rest, check_shown, note_losses};
 use super::ledger::Partition;
-use super::log_dirs::{check_directories_online, check_single_copy, is_committed, move_replicas};
+use super::log_dirs::{check_directories_online, check_single_copy, images_agree, move_replicas};
 use super::machines::Machines;
 use super::plan::{Act, DiskReplacement, LastReplicaLoss, Plan, Shutdown, Tampering};
 use super::reassigner::{diverge, maintain_leader, reassign, rotate_leader};
@@ -388,9 +388,9 @@ impl Run<'_> {
             return Err(failure);
         }
         for broker in 0..BROKERS {
-            let Some(known) = self.brokers.image(broker).filter(is_committed) else { continue };
+            let Some(known) = self.brokers.image(broker) else { continue };
             let same = self.images.entry(known.position().index).or_insert_with(|| known.clone());
-            if *same != known {
+            if !images_agree([same, &known]) {
                 return Err(format!("broker {} knows other metadata than others did", id(broker).0));
             }
         }

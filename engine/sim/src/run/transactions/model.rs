@@ -108,9 +108,9 @@ impl Model {
     }
 
     /// Withdraws the promises for batches that `flush.messages` allows a power loss to take.
-    pub(super) fn lose_power(&mut self, had_errors: bool) {
+    pub(super) fn lose_power(&mut self, awaits_checkpoint: bool) {
         let promised = self.given.values().filter(|given| given.promised);
-        let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)), had_errors);
+        let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)), awaits_checkpoint);
         self.given.iter_mut().for_each(|(base, given)| given.promised = *base < flushed);
         if self.given.range(flushed..).any(|(_, given)| given.flush_messages > 1) {
             self.stable = self.stable.min(flushed);

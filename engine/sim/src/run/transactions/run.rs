@@ -21,6 +21,7 @@ use crate::joined;
 use crate::random::Random;
 use crate::run::Outcome;
 use crate::run::backlog::{BacklogPlan, check_limit};
+use crate::run::durability::awaits_checkpoint;
 use crate::run::keep::ActSelection;
 use crate::run::plan::StopKind;
 use crate::run::story::Story;
@@ -369,6 +370,7 @@ impl Run {
         }
         self.story.stops_at_steps += u64::from(self.world.is_cut());
         self.story.crashes += 1;
+        let awaits_checkpoint = awaits_checkpoint(&self.world, &self.shards);
         for shard in self.shards.drain(..) {
             self.story.count_journal(&shard.stats(), end != StopKind::Close);
             check_limit(&shard, self.backlog_limit, false)?;
@@ -379,7 +381,7 @@ impl Run {
             self.world.crash();
             self.partitions
                 .iter()
-                .for_each(|partition| partition.model.borrow_mut().lose_power(self.world.has_errors()));
+                .for_each(|partition| partition.model.borrow_mut().lose_power(awaits_checkpoint));
         }
         Ok(())
     }
