@@ -23,10 +23,14 @@ use engine::base::Bug;
 use sim::run::cluster::features::{Feature, FeatureOverrides};
 use sim::run::keep::ActSelection;
 use sim::run::plan::Plan;
-use sim::run::search::{cores, search, stop_everywhere, try_plan};
+use sim::run::search::{complete_coverage, cores, search, stop_everywhere, try_plan};
 use sim::run::shrink::{kind, shrink};
+use sim::run::story::Story;
 use sim::run::{SimulationPlan, broker, cluster, transactions};
 use tracing_subscriber::fmt::format::Writer;
+
+/// Fewer seeds are a spot check, which is not extended to reach the coverage minimums.
+const SEARCH_SEEDS_MIN: u64 = 16;
 
 /// Deterministic crash and fault simulator for Ringlog. The same seed always produces the same run.
 #[derive(Parser, Debug)]
@@ -82,6 +86,9 @@ struct Args {
     /// Disable every cluster feature that --with does not name
     #[arg(long, requires = "cluster", conflicts_with = "without")]
     only: bool,
+    /// Aim every seed at this coverage counter or buggify site
+    #[arg(long, value_name = "EVENT", value_parser = event, conflicts_with = "every_step")]
+    aim: Option<String>,
     /// Plant this `engine::base::Bug`; needs a build with debug assertions
     #[arg(long, value_name = "BUG", value_parser = bug, conflicts_with = "every_step")]
     plant: Option<Bug>,
@@ -113,6 +120,13 @@ fn time(text: &str) -> Result<Duration, String> {
     }
 }
 
+fn event(name: &str) -> Result<String, String> {
+    match Story::has_event(name) {
+        true => Ok(name.to_owned()),
+        false => Err("expected a coverage counter, such as copies_skipped, or a buggify site".to_owned()),
+    }
+}
+
 fn bug(name: &str) -> Result<Bug, String> {
     if !cfg!(all(feature = "planted", debug_assertions)) {
         return Err("this build has no planted bugs; use a profile with debug assertions".to_owned());
@@ -124,6 +138,7 @@ fn bug(name: &str) -> Result<Bug, String> {
 /// Which worlds seeds stand for.
 #[derive(Clone)]
 struct Kind {
+    aim: Option<String>,
     overrides: FeatureOverrides,
     plant: Option<Bug>,
     rough: bool,
@@ -141,6 +156,14 @@ impl Kind {
     fn plan(&self, seed: u64) -> Box<dyn SimulationPlan> {
         #[cfg(all(feature = "planted", debug_assertions))]
         engine::base::plant(self.plant);
+        let mut plan = self.draw(seed);
+        if let Some(event) = &self.aim {
+            plan.aim_at(event);
+        }
+        plan
+    }
+
+    fn draw(&self, seed: u64) -> Box<dyn SimulationPlan> {
         if self.quorum {
             return Box::new(sim::quorum::Plan::of(seed));
         }
@@ -186,7 +209,9 @@ impl Kind {
             (!names.is_empty()).then(|| format!("{flag}={}", names.join(",")))
         };
         let plant = self.plant.map(|bug| format!("--plant={bug:?}"));
-        let options = [list("--with", &self.overrides.on), list("--without", &self.overrides.off), plant];
+        let aim = self.aim.as_ref().map(|event| format!("--aim={event}"));
+        let options =
+            [list("--with", &self.overrides.on), list("--without", &self.overrides.off), plant, aim];
         let flags = flags.into_iter().filter(|(_, is_on)| *is_on).map(|(flag, _)| flag.to_owned());
         flags.chain(options.into_iter().flatten())
     }
@@ -200,7 +225,19 @@ impl Args {
             true => FeatureOverrides::only(&self.with),
             false => FeatureOverrides { on: self.with.clone(), off: self.without.clone() },
         };
-        Kind { overrides, plant, rough, recycled, relaxed, backlog, frames, quorum, cluster, transactions }
+        Kind {
+            aim: self.aim.clone(),
+            overrides,
+            plant,
+            rough,
+            recycled,
+            relaxed,
+            backlog,
+            frames,
+            quorum,
+            cluster,
+            transactions,
+        }
     }
 }
 
@@ -296,7 +333,7 @@ fn many(args: &Args) -> ExitCode {
     let last = if args.time.is_some() { u64::MAX } else { args.seed.saturating_add(args.seeds) };
     let in_time = || args.time.is_none_or(|time| began.elapsed() < time);
     let goes_on = || in_time() && !FAILED.load(Ordering::SeqCst);
-    let (story, runs, failures) = search(args.seed..last, args.jobs, goes_on, |seed| {
+    let (mut story, runs, failures) = search(args.seed..last, args.jobs, goes_on, |seed| {
         if all {
             return try_plan(&*kind.plan(seed));
         }
@@ -322,16 +359,28 @@ fn many(args: &Args) -> ExitCode {
     if !failures.is_empty() {
         return ExitCode::FAILURE;
     }
-    let missing = match args.kind() {
+    if runs < SEARCH_SEEDS_MIN || kind.aim.is_some() || !kind.overrides.off.is_empty() {
+        println!("coverage minimums apply only to searches of {SEARCH_SEEDS_MIN} or more unrestricted seeds");
+        return ExitCode::SUCCESS;
+    }
+    let missing = |story: &Story| match *kind {
         Kind { quorum: true, .. } => story.missing_by_quorum(runs),
-        Kind { overrides, .. } if !overrides.off.is_empty() => Vec::new(),
         Kind { cluster: true, .. } => story.missing_by_cluster(runs),
         Kind { transactions: true, .. } => story.missing_by_transactions(runs),
         Kind { frames: true, rough, .. } => story.missing_by_frames(runs, rough),
-        Kind { backlog: true, .. } => story.missing_by_journal(runs),
+        Kind { backlog: true, rough, .. } => story.missing_by_backlog(runs, rough),
         Kind { recycled: true, .. } | Kind { relaxed: true, .. } => Vec::new(),
         Kind { rough, .. } => story.missing(runs, rough),
     };
+    // The hook would replay the seed without its aim.
+    drop(std::panic::take_hook());
+    let missing = complete_coverage(&mut story, args.seed.wrapping_add(runs), missing, |event, seed| {
+        let aimed = Kind { aim: Some(event.to_owned()), ..kind.clone() };
+        try_plan(&*aimed.plan(seed)).unwrap_or_else(|failure| {
+            tell(seed, &aimed, &failure);
+            std::process::exit(1)
+        })
+    });
     if missing.is_empty() {
         return ExitCode::SUCCESS;
     }

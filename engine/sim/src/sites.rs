@@ -23,6 +23,10 @@ pub(crate) const ALWAYS: u32 = 1_000_000;
 /// Sites whose rates a plan sets, in parts per million.
 pub type SiteRates = Vec<(Site, u32)>;
 
+pub(crate) fn site_named(name: &str) -> Option<Site> {
+    Site::ALL.iter().copied().find(|site| format!("{site:?}") == name)
+}
+
 const SITES: usize = Site::ALL.len();
 
 /// How often each site fired, in one world or in many.

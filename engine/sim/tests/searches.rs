@@ -8,9 +8,9 @@ mod allocator;
 
 use sim::quorum;
 use sim::run::plan::Plan;
-use sim::run::search::{cores, search, stop_everywhere, try_plan};
+use sim::run::search::{complete_coverage, cores, search, stop_everywhere, try_plan};
 use sim::run::story::Story;
-use sim::run::{broker, cluster, transactions};
+use sim::run::{SimulationPlan, broker, cluster, transactions};
 
 /// Seeds of an ordinary run; CI asks for more.
 const SEEDS: u64 = 300;
@@ -37,13 +37,51 @@ fn none_fails(seeds: u64, flags: &str, one: impl Fn(u64) -> Result<Story, String
     (story, runs)
 }
 
+/// Runs `seeds` plans, and then plans that aim at the events which are still `missing` after that many runs.
+fn holds_with_coverage<P: SimulationPlan>(
+    seeds: u64,
+    flags: &str,
+    plan: impl Fn(u64) -> P + Sync,
+    missing: impl Fn(&Story, u64) -> Vec<String>,
+) {
+    let (mut story, runs) = none_fails(seeds, flags, |seed| try_plan(&plan(seed)));
+    let aimed = |event: &str, seed| {
+        let mut plan = plan(seed);
+        plan.aim_at(event);
+        try_plan(&plan).unwrap_or_else(|error| {
+            panic!(
+                "{error}\n    cargo run --profile sim -p sim -- {flags} --aim {event} --seed {seed} --trace"
+            )
+        })
+    };
+    let missing = complete_coverage(&mut story, seeds, |story| missing(story, runs), aimed);
+    println!("buggify sites fired: {}", story.fired);
+    assert_eq!(missing, Vec::<String>::new(), "too little happened: {story}");
+}
+
 /// `idle` is what these plans never do.
 fn all_hold(seeds: u64, rough: bool, plan: fn(u64) -> Plan, idle: &[&str]) {
-    let (story, runs) = none_fails(seeds, if rough { "--rough" } else { "" }, |seed| try_plan(&plan(seed)));
-    println!("rare ways: {}", story.fired);
-    let missing: Vec<String> =
-        story.missing(runs, rough).into_iter().filter(|name| !idle.contains(&name.as_str())).collect();
-    assert_eq!(missing, Vec::<String>::new(), "too little happened: {story}");
+    holds_with_coverage(seeds, if rough { "--rough" } else { "" }, plan, |story, runs| {
+        story.missing(runs, rough).into_iter().filter(|name| !idle.contains(&name.as_str())).collect()
+    });
+}
+
+#[test]
+fn the_shortest_search_requires_the_same_events_as_the_longest() {
+    let modes: [fn(&Story, u64) -> Vec<String>; 7] = [
+        |story, runs| story.missing(runs, false),
+        |story, runs| story.missing(runs, true),
+        |story, runs| story.missing_by_backlog(runs, true),
+        |story, runs| story.missing_by_frames(runs, true),
+        Story::missing_by_quorum,
+        Story::missing_by_transactions,
+        Story::missing_by_cluster,
+    ];
+    for missing in modes {
+        let idle = Story::default;
+        let unreached = complete_coverage(&mut idle(), 0, |story| missing(story, 1), |_, _| idle());
+        assert_eq!(unreached, missing(&idle(), 1_000_000));
+    }
 }
 
 #[test]
@@ -61,8 +99,7 @@ const SHARDS_PER_BROKER: u64 = 40;
 fn brokers_hold(rough: bool, plan: fn(u64) -> broker::plan::Plan) {
     let flags = if rough { "--frames --rough" } else { "--frames" };
     let seeds = (seeds() / SHARDS_PER_BROKER).max(BROKERS) / if rough { ROUGH_EVERY } else { 1 };
-    let (story, runs) = none_fails(seeds, flags, |seed| try_plan(&plan(seed)));
-    assert_eq!(story.missing_by_frames(runs, rough), Vec::<String>::new(), "too little happened: {story}");
+    holds_with_coverage(seeds, flags, plan, |story, runs| story.missing_by_frames(runs, rough));
 }
 
 #[test]
@@ -84,9 +121,7 @@ const SHARDS_PER_CLUSTER: u64 = 60;
 #[test]
 fn what_a_cluster_has_acknowledged_stays_whichever_brokers_die() {
     let seeds = (seeds() / SHARDS_PER_CLUSTER).max(CLUSTERS);
-    let one = |seed| try_plan(&cluster::plan::Plan::of(seed));
-    let (story, runs) = none_fails(seeds, "--cluster", one);
-    assert_eq!(story.missing_by_cluster(runs), Vec::<String>::new(), "too little happened: {story}");
+    holds_with_coverage(seeds, "--cluster", cluster::plan::Plan::of, Story::missing_by_cluster);
 }
 
 /// Metadata quorums, however many seeds are asked for.
@@ -94,8 +129,7 @@ const QUORUMS: u64 = 400;
 
 #[test]
 fn what_a_quorum_has_committed_stays_whatever_the_seed() {
-    let (story, runs) = none_fails(QUORUMS, "--quorum", |seed| try_plan(&quorum::Plan::of(seed)));
-    assert_eq!(story.missing_by_quorum(runs), Vec::<String>::new(), "too little happened: {story}");
+    holds_with_coverage(QUORUMS, "--quorum", quorum::Plan::of, Story::missing_by_quorum);
 }
 
 /// `cargo run --profile sim -p sim -- --rough --seed N` for one that fails.
@@ -124,18 +158,18 @@ const FOCUSED_EVERY: u64 = 8;
 
 #[test]
 fn deferred_records_survive_crashes_and_disk_faults() {
-    for (flags, plan) in [("--backlog", Plan::of as fn(u64) -> Plan), ("--backlog --rough", Plan::rough)] {
-        let (story, runs) =
-            none_fails(seeds() / FOCUSED_EVERY, flags, |seed| try_plan(&plan(seed).with_backlog()));
-        assert_eq!(story.missing_by_journal(runs), Vec::<String>::new(), "too little happened: {story}");
+    for (flags, rough) in [("--backlog", false), ("--backlog --rough", true)] {
+        let plan = |seed| if rough { Plan::rough(seed) } else { Plan::of(seed) }.with_backlog();
+        holds_with_coverage(seeds() / FOCUSED_EVERY, flags, plan, |story, runs| {
+            story.missing_by_backlog(runs, rough)
+        });
     }
 }
 
 #[test]
 fn transactions_survive_crashes_with_a_backlog_and_lane_changes() {
-    let one = |seed| try_plan(&transactions::Plan::of(seed));
-    let (story, runs) = none_fails(seeds() / FOCUSED_EVERY, "--transactions", one);
-    assert_eq!(story.missing_by_transactions(runs), Vec::<String>::new(), "too little happened: {story}");
+    let seeds = seeds() / FOCUSED_EVERY;
+    holds_with_coverage(seeds, "--transactions", transactions::Plan::of, Story::missing_by_transactions);
 }
 
 /// Machines with nothing but compacted topics.
@@ -143,17 +177,18 @@ const COMPACTED_SEEDS: u64 = 100;
 
 #[test]
 fn tombstones_stay_for_their_time_whatever_the_seed() {
-    // Compacted topics are never deferred.
-    let idle = [
-        "deferrals",
-        "backlog_reads",
-        "backfills",
-        "backlog_crashes",
-        "maps_rebuilt",
-        "backlogs_full",
-        "copies_skipped",
+    let expected = [
+        "crashes",
+        "acknowledged",
+        "lane_changes",
+        "two_lane_crashes",
+        "compactions",
+        "compacted",
+        "rounds_cut",
     ];
-    all_hold(COMPACTED_SEEDS, false, Plan::compacted, &idle);
+    holds_with_coverage(COMPACTED_SEEDS, "", Plan::compacted, |story, runs| {
+        story.missing(runs, false).into_iter().filter(|name| expected.contains(&name.as_str())).collect()
+    });
 }
 
 /// Loads of an ordinary run that are stopped before and after each step of them that changes the disk, and of the recovery behind them.

@@ -9,7 +9,7 @@ use super::topic::CheckResult;
 use crate::bandwidth::WriteCap;
 use crate::disk::SimDisk;
 use crate::random::Random;
-use crate::sites::{ALWAYS, SiteRates};
+use crate::sites::{ALWAYS, SiteRates, site_named};
 use crate::world::World;
 
 /// A limit that runs reach, one that they do not, and none. Only the last keeps the backlog across a clean shutdown.
@@ -46,6 +46,35 @@ impl BacklogPlan {
         let helpers = [Site::WriteAtOnce, Site::EvictTails, Site::CheckpointAtOnce, Site::JournalFull];
         site_rates.extend(helpers.into_iter().filter(|_| random.coin()).map(|site| (site, ALWAYS / 16)));
         BacklogPlan { limits, site_rates, write_cap: CAPS.get(random.index(4 * CAPS.len())).copied() }
+    }
+
+    /// Enables the site named `event`, or chooses the limit and rates that cause it. Returns whether it is an event of
+    /// the backlog.
+    pub(super) fn aim_at(&mut self, event: &str) -> bool {
+        let (limit, hold_ppm) = match event {
+            "backlogs_full" => (Some(4 << 10), ALWAYS),
+            "backfills" => (Some(1 << 30), 0),
+            "deferrals"
+            | "backlog_reads"
+            | "backlog_crashes"
+            | "maps_rebuilt"
+            | "copies_skipped"
+            | "backlog_corruptions" => (None, ALWAYS),
+            _ => {
+                self.site_rates.extend(site_named(event).map(|site| (site, ALWAYS / 4)));
+                return false;
+            }
+        };
+        self.limits = vec![limit];
+        self.site_rates = vec![
+            (Site::DeferCopy, ALWAYS),
+            (Site::HoldBackfill, hold_ppm),
+            (Site::WriteAtOnce, ALWAYS / 4),
+            (Site::EvictTails, ALWAYS / 4),
+            (Site::CheckpointAtOnce, ALWAYS / 16),
+            (Site::JournalFull, ALWAYS / 16),
+        ];
+        true
     }
 
     pub(super) fn is_enabled(&self) -> bool {

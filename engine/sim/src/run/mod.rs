@@ -108,6 +108,10 @@ pub trait SimulationPlan {
         Vec::new()
     }
 
+    /// Sets up the conditions for `event`, a counter of [`Story`] or a buggify site. The plan stays as it is for events
+    /// that need no special conditions.
+    fn aim_at(&mut self, _event: &str) {}
+
     /// Runs it; see [`run`].
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome;
 }
@@ -127,6 +131,10 @@ impl SimulationPlan for Plan {
 
     fn site_rates(&self) -> SiteRates {
         self.scene.backlog.site_rates.clone()
+    }
+
+    fn aim_at(&mut self, event: &str) {
+        self.scene.backlog.aim_at(event);
     }
 
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {

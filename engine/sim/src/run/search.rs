@@ -56,6 +56,33 @@ pub fn search(
     result.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// A search gives up on an event after this many runs that aim at it.
+const AIMED_RUNS_MAX: u64 = 400;
+
+/// Completes a search's coverage, so that it does not depend on what the seeds happened to draw. For each event that is
+/// `missing` from `story`, calls `aimed` with the event and further seeds until its minimum is reached. Returns the
+/// events that remain missing.
+pub fn complete_coverage(
+    story: &mut Story,
+    first_seed: u64,
+    missing: impl Fn(&Story) -> Vec<String>,
+    aimed: impl Fn(&str, u64) -> Story,
+) -> Vec<String> {
+    let mut seed = first_seed;
+    for event in missing(story) {
+        let mut runs = 0;
+        while missing(story).contains(&event) {
+            if runs == AIMED_RUNS_MAX {
+                return missing(story);
+            }
+            story.add(&aimed(&event, seed));
+            (seed, runs) = (seed.wrapping_add(1), runs + 1);
+        }
+        println!("reached {event} with {runs} aimed runs");
+    }
+    Vec::new()
+}
+
 /// Runs the first acts of a plan, and the recovery behind them, as often as they have steps that change the disk:
 /// each run stops before or after another one. The sum of the stories, and what was wrong first.
 pub fn stop_everywhere(plan: &Plan, one: impl Fn(&Plan) -> Result<Story, String>) -> (Story, Option<String>) {

@@ -5,7 +5,7 @@ use std::fmt;
 use engine::base::Site;
 use engine::shard::ShardStats;
 
-use crate::sites::SiteCounts;
+use crate::sites::{SiteCounts, site_named};
 
 macro_rules! story {
     ($($(#[$doc:meta])* $name:ident,)*) => {
@@ -317,9 +317,10 @@ const TOO_BY_FRAMES: [&str; 14] = [
     "jumps",
 ];
 
-/// What must have happened by so many runs.
-const EXPECTED_WITHIN: u64 = 400;
-const EXPECTED_WITHIN_BY_FRAMES: u64 = 40;
+/// The minimum count of an event that is expected once in `every` runs. It is never zero, however short the search.
+fn minimum(runs: u64, every: u64) -> u64 {
+    (runs / every).max(1)
+}
 
 impl Story {
     /// Counts a shard's use of the backlog and the lanes, at the end of its lifetime.
@@ -339,9 +340,22 @@ impl Story {
     #[must_use]
     pub fn missing_by_journal(&self, runs: u64) -> Vec<String> {
         let is_rare = |&(name, count): &(&str, u64)| {
-            BY_JOURNAL.iter().any(|&(expected, every)| name == expected && count < runs / every)
+            BY_JOURNAL.iter().any(|&(expected, every)| name == expected && count < minimum(runs, every))
         };
         self.counts().into_iter().filter(is_rare).map(|(name, _)| name.to_owned()).collect()
+    }
+
+    /// Like [`Story::missing_by_journal`], and with `rough` also the disk faults that never occurred.
+    #[must_use]
+    pub fn missing_by_backlog(&self, runs: u64, rough: bool) -> Vec<String> {
+        let idle = self.counts().into_iter().filter(|(name, n)| rough && ROUGH.contains(name) && *n == 0);
+        idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect()
+    }
+
+    /// Whether `name` is a counter or a buggify site.
+    #[must_use]
+    pub fn has_event(name: &str) -> bool {
+        Story::default().counts().iter().any(|(counter, _)| *counter == name) || site_named(name).is_some()
     }
 
     /// What should have happened in this many runs, in rough weather or fair, and did not. Nobody proves anything by
@@ -355,24 +369,22 @@ impl Story {
         if self.acknowledged < runs * 4 {
             missing.push("acknowledged".to_owned());
         }
-        if runs >= EXPECTED_WITHIN {
-            // A power cut between an extent's frame and its blocks: once in thousands of runs.
-            let rare = ["extents_torn"];
-            let wanted = |(name, n): &(&str, u64)| {
-                let by_frames = [&BY_FRAMES[..], &BY_FRAMES_ROUGH, &BY_QUORUM, &BY_CLUSTER, &BY_TRANSACTIONS];
-                let by_frames = by_frames.concat().contains(name);
-                let is_here = (rough || !ROUGH.contains(name)) && !by_frames;
-                *n == 0 && is_here && !rare.contains(name)
-            };
-            missing.extend(self.counts().into_iter().filter(wanted).map(|(name, _)| name.to_owned()));
-            if !rough {
-                let never = self
-                    .fired
-                    .never()
-                    .into_iter()
-                    .filter(|site| !SITES_BY_FRAMES.contains(site) && !SITES_BY_CLUSTER.contains(site));
-                missing.extend(never.map(|site| format!("{site:?}")));
-            }
+        // A power cut between an extent's frame and its blocks: once in thousands of runs.
+        let rare = ["extents_torn"];
+        let wanted = |(name, n): &(&str, u64)| {
+            let by_frames = [&BY_FRAMES[..], &BY_FRAMES_ROUGH, &BY_QUORUM, &BY_CLUSTER, &BY_TRANSACTIONS];
+            let by_frames = by_frames.concat().contains(name);
+            let is_here = (rough || !ROUGH.contains(name)) && !by_frames;
+            *n == 0 && is_here && !rare.contains(name)
+        };
+        missing.extend(self.counts().into_iter().filter(wanted).map(|(name, _)| name.to_owned()));
+        if !rough {
+            let never = self
+                .fired
+                .never()
+                .into_iter()
+                .filter(|site| !SITES_BY_FRAMES.contains(site) && !SITES_BY_CLUSTER.contains(site));
+            missing.extend(never.map(|site| format!("{site:?}")));
         }
         missing
     }
@@ -383,21 +395,15 @@ impl Story {
         let expected = |name: &str| match name {
             "crashes" => runs,
             "acknowledged" | "requests" => runs * 4,
-            name if rough && (ROUGH.contains(&name) || BY_FRAMES_ROUGH.contains(&name)) => {
-                u64::from(runs >= EXPECTED_WITHIN)
-            }
-            name if BY_FRAMES.contains(&name) || TOO_BY_FRAMES.contains(&name) => {
-                u64::from(runs >= EXPECTED_WITHIN_BY_FRAMES)
-            }
+            name if rough && (ROUGH.contains(&name) || BY_FRAMES_ROUGH.contains(&name)) => 1,
+            name if BY_FRAMES.contains(&name) || TOO_BY_FRAMES.contains(&name) => 1,
             _ => 0,
         };
         let idle = self.counts().into_iter().filter(|(name, n)| *n < expected(name));
         let mut missing: Vec<String> =
             idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect();
-        if runs >= EXPECTED_WITHIN_BY_FRAMES {
-            let never = self.fired.never().into_iter().filter(|site| SITES_BY_FRAMES.contains(site));
-            missing.extend(never.map(|site| format!("{site:?}")));
-        }
+        let never = self.fired.never().into_iter().filter(|site| SITES_BY_FRAMES.contains(site));
+        missing.extend(never.map(|site| format!("{site:?}")));
         missing
     }
 
@@ -405,7 +411,7 @@ impl Story {
     #[must_use]
     pub fn missing_by_quorum(&self, runs: u64) -> Vec<String> {
         let is_expected = |name: &str| BY_QUORUM.contains(&name) || TOO_BY_QUORUM.contains(&name);
-        let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < runs / 20);
+        let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < minimum(runs, 20));
         idle.map(|(name, _)| name.to_owned()).collect()
     }
 
@@ -413,7 +419,7 @@ impl Story {
     #[must_use]
     pub fn missing_by_transactions(&self, runs: u64) -> Vec<String> {
         let is_expected = |name: &str| BY_TRANSACTIONS.contains(&name) || TOO_BY_TRANSACTIONS.contains(&name);
-        let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < runs / 2);
+        let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < minimum(runs, 2));
         idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect()
     }
 
@@ -427,8 +433,8 @@ impl Story {
                 .contains(&name)
         };
         let least = |name: &str| match name {
-            name if is_rare(name) || BY_OPTIONAL_CLIENTS.contains(&name) => runs / 8,
-            _ => runs / 2,
+            name if is_rare(name) || BY_OPTIONAL_CLIENTS.contains(&name) => minimum(runs, 8),
+            _ => minimum(runs, 2),
         };
         let idle = self.counts().into_iter().filter(|(name, n)| is_expected(name) && *n < least(name));
         idle.map(|(name, _)| name.to_owned()).chain(self.missing_by_journal(runs)).collect()

@@ -91,7 +91,7 @@ struct BrokerIncarnation {
     groups: Rc<Groups>,
 }
 
-const NO_WRITES: disk::Act =
+pub(super) const NO_WRITES: disk::Act =
     disk::Act::Errors { eio_ppm: 1_000_000, stall_ppm: 0, only: Some(DiskOp::Write) };
 const NO_ERRORS: disk::Act = disk::Act::Errors { eio_ppm: 0, stall_ppm: 0, only: None };
 

@@ -4,6 +4,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | [`plan`] | the actions generated from a seed |
+//! | `aim` | plans that cause a given event |
 //! | `machine` | executes the plan, starting and stopping the broker |
 //! | `clients` | client connections; every request must get a response or a disconnect |
 //! | `topics` | creates, alters, expands and deletes topics |
@@ -21,6 +22,7 @@
 //! - Acknowledged topic creations and deletions are in effect.
 //! - After disk corruption the broker may return errors, but never wrong records.
 
+mod aim;
 mod clients;
 mod commits;
 mod consumer;
@@ -52,6 +54,10 @@ impl SimulationPlan for plan::Plan {
 
     fn site_rates(&self) -> SiteRates {
         self.scene.backlog.site_rates.clone()
+    }
+
+    fn aim_at(&mut self, event: &str) {
+        aim::aim_at(self, event);
     }
 
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`features`] | the workloads and faults from which each seed draws a subset |
 //! | [`plan`] | the actions generated from a seed |
+//! | `aim` | plans that cause a given event |
 //! | `run` | executes the plan, then clears all faults and waits for convergence |
 //! | `machines` | broker starts, stops and faults |
 //! | `workload` | the partitions and their clients |
@@ -34,6 +35,7 @@
 //!   watermark has reached the log end.
 
 mod admin;
+mod aim;
 mod auditor;
 mod brokers;
 mod committer;
@@ -85,6 +87,10 @@ impl SimulationPlan for plan::Plan {
     fn site_rates(&self) -> SiteRates {
         let overflow = if self.has(features::Feature::Overflow) { ALWAYS } else { 0 };
         [&self.backlog.site_rates[..], &[(Site::HighProducerEpoch, overflow)]].concat()
+    }
+
+    fn aim_at(&mut self, event: &str) {
+        aim::aim_at(self, event);
     }
 
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {

@@ -30,7 +30,7 @@ const PARTITIONS_MAX: u64 = 2;
 pub(super) const INTERNAL_PARTITIONS: i32 = 2;
 
 /// A `segment.ms` that closes many segments in one run.
-const SHORT_SEGMENT_MS: u64 = 300;
+pub(super) const SHORT_SEGMENT_MS: u64 = 300;
 
 /// Time for the elections of [`Act::Diverge`], before another act can restore its link.
 const DIVERGENCE_TIME: Duration = Duration::from_secs(1);

@@ -134,6 +134,10 @@ impl SimulationPlan for Plan {
         self.backlog.site_rates.clone()
     }
 
+    fn aim_at(&mut self, event: &str) {
+        self.backlog.aim_at(event);
+    }
+
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {
         super::run::run(self, keep, printed)
     }

@@ -1,0 +1,46 @@
+//! Cluster plans that cause an event which a search has missed.
+
+use super::features::{Feature, FeatureOverrides};
+use super::plan::{Act, Plan, SHORT_SEGMENT_MS};
+
+/// Only whole blocks are deferred, and most batches are much smaller than a block.
+const BACKLOG_LOAD_FACTOR: u64 = 8;
+
+/// Enables only the features that cause `event`, so that most acts contribute to it.
+pub(super) fn aim_at(plan: &mut Plan, event: &str) {
+    let Some(features) = features_for(event) else { return };
+    *plan = Plan::with(plan.seed, &FeatureOverrides::only(features));
+    if plan.backlog.aim_at(event) || event == "adopted" {
+        plan.topics.iter_mut().for_each(|topic| topic.segment_ms = SHORT_SEGMENT_MS);
+        for op in &mut plan.ops {
+            if let Act::Send { batches, .. } = &mut op.act {
+                *batches *= BACKLOG_LOAD_FACTOR;
+            }
+        }
+    }
+}
+
+fn features_for(event: &str) -> Option<&'static [Feature]> {
+    use Feature::*;
+    Some(match event {
+        "deferrals" | "backfills" | "backlogs_full" => &[Backlog],
+        "backlog_reads" | "backlog_crashes" | "maps_rebuilt" => &[Backlog, Crashes],
+        "copies_skipped" => &[Backlog, DeleteRecords],
+        "lane_changes" | "two_lane_crashes" | "altered" => &[Durability, Crashes],
+        "crashes" | "failovers" | "joined" => &[Crashes],
+        "isolated" => &[Isolation],
+        "reassigned" | "adopted" => &[Reassignment],
+        "unclean" => &[UncleanElection],
+        "transactions" | "compacted" | "keys_ended" | "markers_removed" => &[Transactions, Compaction],
+        "rollbacks" => &[Rollback],
+        "damages" => &[Corruption],
+        "directory_moves" => &[LogDirs],
+        "disks_filled" => &[FullDisks],
+        "deleted" => &[DeleteRecords],
+        "beats" => &[Groups],
+        "share_acks" | "redeliveries" | "dead_letters" => &[ShareGroups],
+        "tasks_revoked" | "commits_fenced" | "streams_transactions" => &[StreamsGroups, Transactions],
+        "telemetry_pushes" => &[Telemetry],
+        _ => return None,
+    })
+}
