@@ -3,7 +3,6 @@
 mod circles;
 mod layers;
 mod links;
-mod permits;
 mod rules;
 mod semantics;
 mod source;
@@ -17,7 +16,6 @@ fn check(sources: &[Source]) -> Vec<String> {
     found.extend(layers::check_crates(sources));
     found.extend(circles::check(sources));
     found.extend(rules::check_doors(sources));
-    found.extend(sources.iter().filter_map(permits::check));
     found.extend(semantics::check(sources));
     found.extend(sources.iter().flat_map(rules::check_file));
     found
@@ -257,13 +255,6 @@ fn a_semantics_page_that_names_no_test_or_one_that_is_gone_is_refused() {
     let short = Source::new(semantics::PAGE, "| 1 | something | not yet: why |\n| 3 | x | not yet: why |\n");
     let found = semantics::check(&[short]);
     assert!(found.iter().any(|f| f.contains("2 is due")) && found.iter().any(|f| f.contains("ends before")));
-}
-
-#[test]
-fn a_handler_that_finds_a_topic_without_a_permit_is_refused() {
-    let path = "engine/src/node/requests/new.rs";
-    refused(path, "//! New.\nfn serve() { catalog.topic(name); }\n", "asks no permit");
-    allowed(path, "//! New.\nfn serve() { call.permit().topic(Read, name)?; catalog.topic(name); }\n");
 }
 
 #[test]

@@ -8,8 +8,10 @@ Under each answer stand the principals that get it, in three families:
 """
 
 import collections
+import sys
 
 import questions
+import recorded
 from administrator import acl
 from protocol import schemas
 from secured import Ringlog
@@ -85,9 +87,14 @@ def answers(broker):
 
 
 def every_key_is_asked():
-    """A key that is served from tomorrow on must not pass without a row."""
+    """A key that is served from tomorrow on must not pass without a row whose response depends on the ACLs."""
     with Ringlog("keys") as broker:
         names = {one["apiKey"]: name.removesuffix("Request") for name, one in schemas().items() if one["type"] == "request"}
         served = {names[one["ApiKey"]] for one in broker.admin.do("ApiVersions", 0)["ApiKeys"]}
         rows = {question.api for part in questions.ALL for question in part(questions.World(broker.admin))}
         assert served <= rows | ELSEWHERE, f"questions.py asks nothing of {sorted(served - rows - ELSEWHERE)}"
+        # Each distinct response takes two lines.
+        expected = recorded.expected(sys.modules[__name__])
+        guarded = {question.split()[0] for question, responses in expected.items() if len(responses.splitlines()) > 2}
+        unguarded = served - guarded - ELSEWHERE - {"ApiVersions"}
+        assert not unguarded, f"no request in questions.py shows that {sorted(unguarded)} check ACLs"
