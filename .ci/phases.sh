@@ -51,3 +51,6 @@ verdict() {
     echo "$(wc -l <"$told/passed") passed, $(wc -l <"$told/failed") failed"
     [[ ! -s $told/failed ]]
 }
+
+# Without this, tests of io_uring features pass on a host without it by testing only the fallback.
+export TEST_REQUIRE_IO_URING=1

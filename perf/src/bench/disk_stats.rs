@@ -256,12 +256,19 @@ mod tests {
     }
 
     #[test]
-    fn a_window_on_this_disk_is_watched_from_look_to_look() {
-        let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR").to_string() + "/..").expect("a directory");
-        let Some(device) = MonitoredDisk::below(dir.path(), vec![std::process::id()]) else { return };
+    fn a_window_reports_the_change_of_the_counters() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let stat = dir.path().join("stat");
+        std::fs::write(&stat, BEFORE).expect("written");
+        let device = MonitoredDisk {
+            stats: vec![stat.clone()],
+            name: "vda".to_owned(),
+            pids: vec![std::process::id()],
+        };
         let watching = device.watch(Duration::from_secs(3_600)).expect("it counts");
-        std::fs::write(dir.path().join("f"), vec![7; 1 << 20]).expect("written");
+        std::fs::write(&stat, AFTER).expect("written");
         let use_of = watching.finish().beside(1 << 20);
+        assert_eq!((use_of.total.writes, use_of.intervals[0].work.writes), (200, 200));
         assert_eq!(use_of.intervals[0].start_s, 0.0);
         assert!(use_of.window_s >= use_of.intervals[0].length_s && !use_of.device.is_empty());
         assert_eq!(use_of.broker_written_bytes.is_some(), use_of.write_amplification.is_some());

@@ -190,10 +190,12 @@ impl Drop for Broker {
     }
 }
 
-/// Whether io_uring is available. If not, reports that the current test cannot check `feature`.
+/// Whether io_uring is available. If not, the caller tests the fallback of `feature`, so that `cargo test` works in a
+/// default container. CI sets `TEST_REQUIRE_IO_URING`, which makes that a failure.
 pub(crate) fn can_check_io_uring(feature: &str) -> bool {
     let is_available = store::runtime::probe_io_uring().is_ok();
     if !is_available {
+        assert!(std::env::var_os("TEST_REQUIRE_IO_URING").is_none(), "testing {feature} needs io_uring");
         let test = std::thread::current();
         let line =
             format!("NOT CHECKED without io_uring: {feature} in {}\n", test.name().unwrap_or_default());
