@@ -10,6 +10,7 @@ use engine::record::{BatchHeader, crc_matches};
 use rustix::process::Signal;
 use wire::ErrorCode;
 
+use crate::crash_points::steps::{Phase, cases};
 use crate::harness::until_within;
 use crate::lane::{Lane as Producer, Log, Shape};
 use crate::process::{PATIENCE, Process, serve};
@@ -156,8 +157,15 @@ fn a_power_cut_keeps_the_backlog_and_the_flushed_relaxed_records() {
 fn kills_during_the_backfill_and_a_power_cut_after_it_lose_nothing() {
     let mut rig = Rig::slow(Fault::PowerLoss, WRITE_DELAY_MS);
     let mut producers = build_backlog(start(&rig.data(), &[]), Process::kill);
-    for step in ["after write log", "after remove map"] {
-        crash_at(&rig.data(), step);
+    crash_at(&rig.data(), "after write log");
+    for entry in std::fs::read_dir(rig.data().join("cores/0")).expect("the core's directory") {
+        let entry = entry.expect("an entry");
+        if entry.file_name().to_string_lossy().starts_with("map-") {
+            std::fs::remove_file(entry.path()).expect("the map is removed");
+        }
+    }
+    for case in cases().iter().filter(|case| case.phase == Phase::Backfill) {
+        crash_at(&rig.data(), &case.step);
     }
     let broker = start(&rig.data(), &[]);
     assert_nothing_lost(&broker, &mut producers);

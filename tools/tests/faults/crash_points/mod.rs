@@ -3,10 +3,10 @@
 //!
 //! `cargo test -p ringlog --test faults crash_points`. The steps are those of
 //! `store::failpoint`; `steps` says which of them are tried when. A step that is never reached fails its case.
-//! `ONLY="write journal"` runs the cases with that in their name.
+//! `ONLY="write journal,swap"` runs the cases with either in their name.
 
 mod history;
-mod steps;
+pub(crate) mod steps;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -31,6 +31,9 @@ const HIT_WITHIN: Duration = Duration::from_secs(120);
 
 /// Brokers that run at a time: they wait for their disk most of the time.
 const AT_A_TIME: usize = 6;
+
+/// A file of this size is deleted in several steps.
+const LARGE_FILE_BYTES: u64 = 3 << 20;
 
 const SETTINGS: [&str; 10] = [
     "memory.pool_bytes=16777216",
@@ -155,8 +158,8 @@ fn touch(line: &mut Client) -> Result<(), Gone> {
     let configs = vec![create_topics::TopicConfig { name: "flush.messages", value: Some("1000000") }];
     let relaxed = create_topics::Topic { name: "touched-relaxed", configs, ..topic.clone() };
     line.try_call(7, &create_topics::Request { topics: vec![topic, relaxed], ..Default::default() })?;
-    for partition in [0, 1] {
-        let frame = line.produce_frame(9, "touched", partition, -1, &crate::harness::batch(&[b"x"]));
+    for (topic, partition) in [("touched", 0), ("touched", 1), ("touched-relaxed", 0)] {
+        let frame = line.produce_frame(9, topic, partition, -1, &crate::harness::batch(&[b"x"]));
         line.try_send(&frame)?;
         line.try_receive(ApiKey::Produce, 9)?;
     }
@@ -211,8 +214,15 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
             dies(&mut process, case);
             (place, history)
         }
-        Phase::Start => {
+        Phase::Start | Phase::Leftovers => {
             let place = Place::copy_of(&killed.place);
+            if case.phase == Phase::Leftovers {
+                for name in ["dead-00099999", "checkpoint-0", "checkpoint-1"] {
+                    let path = place.data().join("cores/0").join(name);
+                    let file = fs::File::options().create(true).append(true).open(path).expect("a file");
+                    file.set_len(LARGE_FILE_BYTES).expect("it grows");
+                }
+            }
             place.arm();
             match place.start_doomed(case) {
                 Ok(mut process) => dies(&mut process, case),
@@ -222,6 +232,26 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
             }
             (place, killed.history.clone())
         }
+        Phase::Delete => {
+            let place = Place::copy_of(&killed.place);
+            let process = place.start();
+            let (mut client, batch) = (process.client(), crate::harness::batch(&[&[7; 700_000]]));
+            assert_eq!(client.create_topic("large", 1, &[]), ErrorCode::None);
+            for _ in 0..LARGE_FILE_BYTES.div_ceil(batch.len() as u64) {
+                assert_eq!(client.produce("large", 0, -1, &batch).0, ErrorCode::None);
+            }
+            // A clean shutdown writes the whole segment.
+            process.stop();
+            let mut process = place.start_doomed(case).expect("it is not armed yet");
+            let mut client = process.client();
+            place.arm();
+            let request =
+                delete_topics::Request { topic_names: vec!["large"], timeout_ms: 1000, ..Default::default() };
+            let _ = client.try_call(4, &request);
+            dies(&mut process, case);
+            (place, killed.history.clone())
+        }
+        Phase::Backfill => unreachable!("the backlog tests run {case}"),
         Phase::Stop => {
             let place = Place::copy_of(&killed.place);
             let mut process = place.start_doomed(case).expect("it is not armed yet");
@@ -311,7 +341,11 @@ fn whatever_step_a_broker_dies_at_nothing_acknowledged_is_lost_or_there_twice() 
     let killed = Killed::under_load();
     let full: LazyLock<Killed> = LazyLock::new(Killed::with_its_metadata_nearly_full);
     let wanted = std::env::var("ONLY").unwrap_or_default();
-    let cases: Vec<Case> = cases().into_iter().filter(|case| case.to_string().contains(&wanted)).collect();
+    let mut cases = cases();
+    cases.retain(|case| {
+        case.phase != Phase::Backfill && wanted.split(',').any(|part| case.to_string().contains(part))
+    });
+    assert!(!cases.is_empty(), "ONLY={wanted} matches no case");
     let (count, left) = (cases.len(), Mutex::new(cases.into_iter()));
     let failed = Mutex::new(Vec::new());
     std::thread::scope(|scope| {

@@ -15,8 +15,14 @@ pub(crate) enum Phase {
     Start,
     /// It was asked to stop.
     Stop,
+    /// It recovers a directory with a half-deleted file, and with checkpoint files that were once much longer.
+    Leftovers,
+    /// It deletes a topic with a segment that is too large to remove at once.
+    Delete,
+    /// It copies a backlog whose maps are missing. The `backlog` tests run these cases, because they need a slow disk.
+    Backfill,
 }
-use Phase::{First, Full, Load, Start, Stop};
+use Phase::{Backfill, Delete, First, Full, Leftovers, Load, Start, Stop};
 
 /// One death.
 #[derive(Clone, Debug)]
@@ -43,8 +49,8 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("syncdir core-dir", &[(First, 2), (Load, 2), (Start, 1)]),
     ("syncdir metadata-dir", &[(First, 1), (Full, 1)]),
     ("syncdir partition-dir", &[(Load, 3)]),
-    ("syncdir topic-dir", &[]),
-    ("syncdir data-dir", &[]),
+    ("syncdir topic-dir", &[(Load, 1)]),
+    ("syncdir data-dir", &[(Stop, 1)]),
     ("open journal", &[(First, 2)]),
     ("allocate journal", &[(First, 2)]),
     ("write journal", &[(First, 1), (Load, 60)]),
@@ -52,15 +58,13 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     // A clean stop removes the files of the relaxed lane.
     ("remove journal", &[(Stop, 2)]),
     // The guard file of the relaxed lane.
-    ("replace journal", &[]),
-    // Maps exist only on a saturated disk, which the `backlog` tests provide.
-    ("replace map", &[]),
-    ("remove map", &[]),
+    ("replace journal", &[(First, 1)]),
+    ("replace map", &[(Backfill, 1)]),
+    ("remove map", &[(Backfill, 1)]),
     ("open checkpoint", &[(First, 2)]),
     ("write checkpoint", &[(Load, 3), (Start, 2), (Stop, 2)]),
     ("flush checkpoint", &[(Load, 3), (Start, 2), (Stop, 2)]),
-    // Only where a checkpoint is much shorter than the one that lay there, which no phase can be relied on to bring.
-    ("truncate checkpoint", &[]),
+    ("truncate checkpoint", &[(Leftovers, 1)]),
     ("open log", &[(Load, 6), (Start, 2)]),
     ("allocate log", &[(Load, 6)]),
     ("write log", &[(Load, 40), (Start, 4)]),
@@ -73,11 +77,11 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("truncate index", &[(Load, 2), (Stop, 1)]),
     ("flush index", &[(Load, 2)]),
     ("remove index", &[(Load, 2)]),
-    ("open timeindex", &[]),
+    ("open timeindex", &[(Load, 1)]),
     ("write timeindex", &[(Stop, 1)]),
     ("truncate timeindex", &[(Stop, 1)]),
     ("flush timeindex", &[(Load, 1)]),
-    ("remove timeindex", &[]),
+    ("remove timeindex", &[(Load, 1)]),
     ("replace snapshot", &[(Load, 3)]),
     ("remove snapshot", &[(Load, 2)]),
     ("write unnamed", &[(Stop, 4)]),
@@ -92,7 +96,7 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("flush cleaned", &[(Load, 3)]),
     ("rename deleted", &[(Load, 1)]),
     ("rename cleaned", &[(Load, 4)]),
-    ("remove cleaned", &[]),
+    ("remove cleaned", &[(Load, 1)]),
     ("remove deleted", &[(Load, 2)]),
     ("replace swap", &[(Load, 4)]),
     ("remove swap", &[(Load, 2)]),
@@ -103,10 +107,10 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("replace metadata-snapshot", &[(Full, 1)]),
     ("open ballast", &[(First, 1)]),
     ("allocate ballast", &[(First, 1)]),
-    ("replace clock", &[]),
-    ("rename dead", &[]),
-    ("truncate dead", &[]),
-    ("remove dead", &[]),
+    ("replace clock", &[(First, 1)]),
+    ("rename dead", &[(Delete, 1)]),
+    ("truncate dead", &[(Leftovers, 1)]),
+    ("remove dead", &[(Leftovers, 1)]),
     ("replace scrub", &[(Stop, 1)]),
     // The list of relaxed topics.
     ("replace metadata", &[(First, 1)]),
@@ -120,6 +124,7 @@ pub(crate) fn cases() -> Vec<Case> {
     let mut cases = Vec::new();
     let mut random = 0x2545_f491_4f6c_dd1d_u64;
     for (step, phases) in STEPS {
+        assert!(!phases.is_empty(), "no case crashes at `{step}`");
         for &(phase, hits) in *phases {
             for moment in moments(step) {
                 // xorshift: another time for each, and the same in every run.
