@@ -51,7 +51,11 @@ fn script(event: &str, random: &mut Random) -> Option<(FaultProfile, Vec<Act>)> 
         }
         "copies_skipped" => {
             let deletions = (0..LOAD).map(|_| Act::DeleteRecords { draw: random.bits() });
-            (FaultProfile::Fair, deletions.chain([wait]).collect())
+            // Clients delete only what they have read, and they read everything after a restart.
+            (
+                FaultProfile::Fair,
+                [crash(StopKind::Close, None)].into_iter().chain(deletions).chain([wait]).collect(),
+            )
         }
         "lane_changes" | "two_lane_crashes" => {
             let flush_messages = [1, NEVER_FLUSHED][random.index(2)];

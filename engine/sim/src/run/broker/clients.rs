@@ -15,6 +15,8 @@ use crate::world::World;
 /// The first thing that was wrong.
 pub(super) type Verdict = Rc<RefCell<Option<String>>>;
 
+type PendingRequests = Rc<RefCell<BTreeMap<u64, ApiKey>>>;
+
 /// Everybody who talks to one life of the broker.
 pub(super) struct Clients {
     pub(super) world: World,
@@ -25,17 +27,24 @@ pub(super) struct Clients {
     pub(super) damage: Rc<InjectedCorruption>,
     verdict: Verdict,
     /// Requests without an answer.
-    waiting: RefCell<BTreeMap<u64, ApiKey>>,
+    waiting: PendingRequests,
     /// All that were sent.
     pub(super) sent: Cell<u64>,
 }
 
-/// A request on its way.
+/// A request in flight. A client drops it if it expects no response, as with `acks=0` or a closed connection.
 pub(super) struct InFlightRequest {
     number: u64,
     key: ApiKey,
     version: i16,
     correlation: i32,
+    waiting: PendingRequests,
+}
+
+impl Drop for InFlightRequest {
+    fn drop(&mut self) {
+        self.waiting.borrow_mut().remove(&self.number);
+    }
 }
 
 impl Clients {
@@ -46,7 +55,7 @@ impl Clients {
         damage: Rc<InjectedCorruption>,
         verdict: Verdict,
     ) -> Rc<Clients> {
-        let (waiting, sent) = (RefCell::default(), Cell::new(0));
+        let (waiting, sent) = (Rc::default(), Cell::new(0));
         Rc::new(Clients { world, node, is_rough, damage, verdict, waiting, sent })
     }
 
@@ -67,14 +76,19 @@ impl Clients {
         self.sent.set(number + 1);
         self.waiting.borrow_mut().insert(number, M::KEY);
         connection.send(version, body);
-        InFlightRequest { number, key: M::KEY, version, correlation: connection.correlation() }
+        InFlightRequest {
+            number,
+            key: M::KEY,
+            version,
+            correlation: connection.correlation(),
+            waiting: self.waiting.clone(),
+        }
     }
 
     /// The body of the answer; `None` if the broker closed the connection, for a reason that it may have.
     pub(super) async fn hear(&self, connection: &mut Connection, asked: InFlightRequest) -> Option<Vec<u8>> {
-        let InFlightRequest { number, key, version, correlation } = asked;
+        let InFlightRequest { key, version, correlation, .. } = asked;
         let answer = connection.receive(key, version, correlation).await;
-        self.waiting.borrow_mut().remove(&number);
         match answer {
             Ok(body) => Some(body),
             // A producer that wants no answer is refused like that.

@@ -12,6 +12,9 @@ pub(super) const PARTITIONS: usize = 3;
 /// The one that is compacted. Its log is never cut: what is aborted where compaction has been was shown by every replica, and stays so.
 pub(super) const COMPACTED: usize = 1;
 
+/// The partition that has a retention limit.
+pub(super) const RETAINED: usize = 2;
+
 /// Draws a partition other than [`COMPACTED`].
 pub(super) fn draw_uncompacted(random: &mut Random) -> usize {
     (COMPACTED + 1 + random.index(PARTITIONS - 1)) % PARTITIONS
@@ -28,7 +31,7 @@ pub(super) fn settings(n: usize, scale: u32, random: &mut Random) -> TopicSettin
     TopicSettings {
         segment_bytes,
         cleanup: if n == COMPACTED { Cleanup::Compact } else { Cleanup::Delete },
-        retention_bytes: (n == 2).then_some(4 * u64::from(segment_bytes)),
+        retention_bytes: (n == RETAINED).then_some(4 * u64::from(segment_bytes)),
         retention_ms: None,
         min_cleanable_dirty_ppm: 0,
         min_compaction_lag_ms: 0,

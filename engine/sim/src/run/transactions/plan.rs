@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::disk_faults::DiskFaultEvent;
-use super::partitions::{COMPACTED, PARTITIONS, draw_uncompacted};
+use super::partitions::{COMPACTED, PARTITIONS, RETAINED, draw_uncompacted};
 use crate::faults::StepSide;
 use crate::random::Random;
 use crate::run::backlog::BacklogPlan;
@@ -136,6 +136,11 @@ impl SimulationPlan for Plan {
 
     fn aim_at(&mut self, event: &str) {
         self.backlog.aim_at(event);
+        for op in self.ops.iter_mut().filter(|_| event == "copies_skipped") {
+            if let Act::Send { partition, .. } | Act::Commit { partition, .. } = &mut op.act {
+                *partition = RETAINED;
+            }
+        }
     }
 
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {
