@@ -26,7 +26,7 @@ const DEAF_READERS: usize = 16;
 const DEAF_ASKERS: usize = 600;
 
 /// Each of these sends half of a request of 6 MiB, and waits.
-const HALF_SENDERS: usize = 2;
+const HALF_SENDERS: usize = 4;
 
 /// How long all of it may take on a machine that others load too.
 const SERVED_WITHIN: Duration = PATIENCE.saturating_mul(4);
