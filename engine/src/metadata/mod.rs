@@ -7,6 +7,7 @@
 //! | `broker` | broker registrations |
 //! | `partition_state` | a partition's replicas, leader and epochs |
 //! | `directories`, `replica_location` | the log directories of brokers and replicas |
+//! | `absent_replica` | a replica whose broker has started without its directory |
 //! | `move_intent` | the local commit point of a move between log directories |
 //! | `cluster_name` | the cluster ID that clients see |
 //! | `access` | ACLs, SCRAM credentials and quotas |
@@ -31,6 +32,7 @@
 //! - The [quorum](crate::quorum) replicates and commits whole entries, identified by term and index. A standalone
 //!   broker is a quorum of one.
 
+mod absent_replica;
 mod access;
 mod ballot;
 mod bootstrap;
@@ -56,6 +58,7 @@ mod topics;
 mod unflushed;
 mod voters;
 
+pub use absent_replica::AbsentReplica;
 pub use access::{
     Acl, CLUSTER_NAME, CredentialKey, Credentials, Operation, PatternType, QuotaEntity, QuotaEntityName,
     QuotaValue, Quotas, ResourceType, WILDCARD,
@@ -74,12 +77,12 @@ pub use image::{ApplyError, Image, NamedConfigs, Position, TRANSACTION_VERSION, 
 pub use log::{AppendError, LOG_BYTES_MAX, MetadataLog, OpenError, RecoveredMetadataLog, SNAPSHOT_BYTES_MAX};
 pub(crate) use log::{ballot_name, deleted_topics};
 pub use move_intent::MoveIntent;
-pub(crate) use move_intent::{LAST_MOVE_FILE, read_last_move, write_last_move};
 pub use offline::{StoredMetadata, has_journals, replace_metadata};
 pub use partition_state::{PartitionState, Reassignment};
 pub use progress::{MetadataProgress, ProgressFile};
 pub use record::{
-    ConfigResource, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, MetadataRecord, SHARE_GROUPS_LEVEL,
+    ConfigResource, DIRECTORIES_LEVEL, ELR_LEVEL, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL,
+    SHARE_GROUPS_LEVEL,
 };
 pub use starts::StartHistory;
 pub use topics::{BrokerPartitionCounts, Partition, Topic, folded};

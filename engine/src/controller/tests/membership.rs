@@ -3,7 +3,7 @@
 use super::*;
 use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
 use crate::io::Address;
-use crate::metadata::{Broker, BrokerSession, Endpoint, PartitionState};
+use crate::metadata::{Broker, BrokerSession, Endpoint, PartitionState, ReplicaKey};
 
 pub(super) fn registration(node: i32, number: u128) -> BrokerRegistration {
     let (directory, incarnation) = (Uuid::from_u128(node as u128), Uuid::from_u128(number));
@@ -22,6 +22,9 @@ pub(super) fn registration(node: i32, number: u128) -> BrokerRegistration {
 
 impl Cluster {
     pub(super) fn register(&mut self, registration: &BrokerRegistration, is_relaxed: bool) {
+        let own = ReplicaKey { node: registration.node, directory: registration.session.directory };
+        let start = StartingDirectory { own, is_rolled_back: false, reported_index: 0 };
+        self.apply(&absent_replica_records(&self.image, start, |_| false));
         loop {
             let records = register_records(&self.image, registration, |_| is_relaxed, |_| false);
             if records.is_empty() {
@@ -161,8 +164,8 @@ fn a_fenced_broker_does_not_assign_new_partitions_to_itself() {
         let state = cluster.state(PartitionKey { topic, index });
         assert!(!state.replicas.contains(&NodeId(1)), "{state:?}");
     }
-    let three = CreateTopic { replication_factor: 3, ..topic_request("three", 1) };
-    assert_eq!(error_kind(cluster.create_one(three)), ControllerErrorKind::InvalidReplicationFactor);
+    let four = CreateTopic { replication_factor: 4, ..topic_request("four", 1) };
+    assert_eq!(error_kind(cluster.create_one(four)), ControllerErrorKind::InvalidReplicationFactor);
     cluster.fence(&registration(2, 1), &[3]);
     cluster.fence(&registration(3, 1), &[]);
     assert_eq!(
@@ -179,21 +182,16 @@ fn a_fenced_broker_does_not_assign_new_partitions_to_itself() {
 }
 
 #[test]
-fn adding_partitions_needs_a_live_broker_for_each_replica() {
+fn a_new_replica_on_a_fenced_broker_starts_outside_the_isr() {
     let (mut cluster, key) = Cluster::with_three_brokers();
     let wanted = [NewPartitions { name: "t".into(), partitions: 4, assignments: None }];
     cluster.fence(&registration(3, 1), &[1, 2]);
-    let refused = add_partitions(cluster.cx(), &wanted, &[], false);
-    assert_eq!(refused.records, []);
-    assert_eq!(
-        error_kind(refused.replies.into_iter().next().unwrap()),
-        ControllerErrorKind::InvalidReplicationFactor
-    );
-    cluster.register(&registration(3, 2), false);
     let grown = add_partitions(cluster.cx(), &wanted, &[], false);
     cluster.apply(&grown.records);
     let last = PartitionKey { index: 3, ..key };
-    assert_eq!(cluster.state(last).replicas.len(), 3);
+    assert_eq!(cluster.state(last).replicas[2], NodeId(3));
+    assert_eq!(cluster.state(last).isr, cluster.state(last).replicas[..2]);
+    assert_eq!(cluster.cx().internal_replication(3), 3);
 }
 
 #[test]
@@ -294,7 +292,7 @@ fn manual_assignments_must_have_equal_replica_counts() {
 }
 
 #[test]
-fn a_broker_with_a_new_directory_leaves_the_isr_of_replicated_partitions() {
+fn a_broker_with_a_new_directory_leaves_every_isr() {
     let (mut cluster, key) = Cluster::with_three_brokers();
     let alone = PartitionKey { topic: cluster.create_named("alone", 1), index: 0 };
     let manual = MetadataRecord::PartitionChanged {
@@ -315,7 +313,7 @@ fn a_broker_with_a_new_directory_leaves_the_isr_of_replicated_partitions() {
     replaced.session.directory = Uuid::from_u128(33);
     cluster.register(&replaced, false);
     assert_eq!(cluster.leader_and_isr(key), (None, vec![1, 2]), "the new directory has no records");
-    assert_eq!(cluster.leader_and_isr(alone), (Some(3), vec![3]), "the only replica restarts empty");
+    assert_eq!(cluster.leader_and_isr(alone), (None, vec![]), "the only replica needs an unclean election");
     cluster.register(&registration(2, 2), false);
     cluster.elect(&[1, 2, 3]);
     assert_eq!(cluster.leader_and_isr(key), (Some(2), vec![2]));

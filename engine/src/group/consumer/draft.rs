@@ -14,7 +14,7 @@ use crate::base::{PartitionKey, TopicId};
 use crate::config::{Assignor, GroupSettings};
 use crate::group::GroupError;
 use crate::group::limits::REGEXES_PER_GROUP_MAX;
-use crate::group::managed::{self, MetadataCheck, StepContext};
+use crate::group::managed::{self, MetadataCheck, StepContext, next_group_epoch};
 use crate::group::reconcile::{ReportedOwnership, Target, next};
 use crate::group::response::GroupRejection;
 use crate::metadata::Image;
@@ -60,6 +60,8 @@ impl Draft<'_> {
         let resubscribed = before.is_none_or(|b| {
             (&b.names, &b.regex, &b.rack) != (&self.member.names, &self.member.regex, &self.member.rack)
                 || acl_identity(b, place.authorizer) != acl_identity(&self.member, place.authorizer)
+                || b.assignor != self.member.assignor
+                    && assignor(self.members(), place.settings) != group.assignor(place.settings)
         });
         let stale = group.metadata_check.is_due(place.image, place.now);
         let mut regexes = Cow::Borrowed(&group.regexes);
@@ -71,7 +73,7 @@ impl Draft<'_> {
             self.members().for_each(|m| drop(subscriptions.of(m)));
             let hash = subscriptions.hash();
             if resubscribed || hash != group.hash {
-                epoch = epoch.saturating_add(1);
+                epoch = next_group_epoch(epoch);
                 self.step.changes.push(Change::Epoch { epoch, hash });
             }
             let position =
@@ -99,7 +101,9 @@ impl Draft<'_> {
         let target = Target { epoch: target_epoch, parts: &target };
         let nothing = PartitionSet::new();
         let unclaimed = group.unclaimed.get(&self.member.id).unwrap_or(&nothing);
-        let said = ReportedOwnership { owned, unclaimed, waits: self.member.classic.is_some() };
+        // A restarted static member has nothing to revoke, and could not confirm a revocation in epoch 0.
+        let waits = self.member.classic.is_some() || self.replaces.is_some();
+        let said = ReportedOwnership { owned, unclaimed, waits };
         let (holding, unclaimed) =
             next(&self.holding, &target, &said, |key| group.held.contains_key(key) && !is_own(key));
         if group.holdings.get(&self.member.id) != Some(&holding) {

@@ -8,7 +8,6 @@
 use super::state::PartitionHost;
 use crate::base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
 use crate::io::{Disk, FileName};
-use crate::metadata::write_last_move;
 use crate::partition::assignment::{HostedPartition, Role};
 use crate::partition::high_watermark::PersistedHighWatermark;
 use crate::partition::hosted::{Partition, QuiesceState};
@@ -56,17 +55,19 @@ impl<D: Disk> PartitionHost<D> {
             // A timed-out write may still complete and only this core knows about it, so it prevents the move.
             let dir = FileName::partition_dir(key);
             let no_timeouts = !self.recycler.has_timeouts_in(&dir);
-            table.partition(slot).filter(|partition| no_timeouts && !partition.quarantined).map(|partition| {
-                let mut state = partition.to_state();
-                state.generation += u32::from(!planted(Bug::MoveWithoutGeneration));
-                PartitionHandover {
-                    state,
-                    appended_totals: partition.appended_totals,
-                    leader_epoch: partition.leader_epoch,
-                    high_watermarks: (partition.role != Role::SoleReplica)
-                        .then(|| (partition.offsets.high_watermark(), partition.recovered_hw)),
-                }
-            })
+            table.partition(slot).filter(|partition| no_timeouts && !partition.lacks_records()).map(
+                |partition| {
+                    let mut state = partition.to_state();
+                    state.generation += u32::from(!planted(Bug::MoveWithoutGeneration));
+                    PartitionHandover {
+                        state,
+                        appended_totals: partition.appended_totals,
+                        leader_epoch: partition.leader_epoch,
+                        high_watermarks: (partition.role != Role::SoleReplica)
+                            .then(|| (partition.offsets.high_watermark(), partition.recovered_hw)),
+                    }
+                },
+            )
         };
         if handover.is_none() {
             self.quiescer.end_quiesce(slot);
@@ -129,13 +130,6 @@ impl<D: Disk> PartitionHost<D> {
             return Err(error);
         }
         Ok(QuiescedPartition(slot))
-    }
-
-    /// Records that a replica has moved into this log directory as of the metadata `index`.
-    pub(crate) async fn record_move_in(&self, index: u64) {
-        if let Err(error) = write_last_move(&self.env.disk, index).await {
-            tracing::warn!(%error, "failed to record a move; a restore of only the metadata directory would go undetected");
-        }
     }
 
     /// Undoes [`PartitionHost::begin_move_in`], leaving the partition with its old core.
