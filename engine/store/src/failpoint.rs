@@ -126,7 +126,9 @@ fn kind(file: &FileName) -> &'static str {
         (".index", "index"),
         (".snapshot", "snapshot"),
     ];
-    const WHOLE: [(&str, &str); 6] = [
+    const WHOLE: [(&str, &str); 8] = [
+        ("start-counter", "start-counter"),
+        ("manifest", "manifest"),
         ("clock", "clock"),
         ("ballast", "ballast"),
         ("swap", "swap"),
@@ -143,6 +145,7 @@ fn kind(file: &FileName) -> &'static str {
         (None, Some("meta"), 0) => "metadata-dir",
         (None, Some("meta"), _) => "metadata",
         (None, Some("inventory"), _) => "inventory",
+        (None, Some("set-aside"), _) => "set-aside",
         (None, Some("cores"), _) => "core-dir",
         (None, Some("topics"), 1) => "topic-dir",
         (None, Some("topics"), _) => "partition-dir",

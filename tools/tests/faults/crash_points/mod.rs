@@ -35,6 +35,8 @@ const AT_A_TIME: usize = 6;
 /// A file of this size is deleted in several steps.
 const LARGE_FILE_BYTES: u64 = 3 << 20;
 
+const STRAY_VALUE: &[u8] = b"the only copy of this record";
+
 const SETTINGS: [&str; 10] = [
     "memory.pool_bytes=16777216",
     "journal.first_file_bytes=1048576",
@@ -77,19 +79,45 @@ impl Place {
         fs::write(self.armed(), "").expect("armed");
     }
 
-    fn command(&self) -> Command {
+    fn command(&self, phase: Phase) -> Command {
+        let cores = if phase == Phase::Shrink { "0" } else { "0,1" };
         let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
-        command.args(serve(&self.data(), "0,1", &SETTINGS));
+        command.args(serve(&self.data(), cores, &SETTINGS));
         command
     }
 
     fn start(&self) -> Process {
-        Process::run(&mut self.command()).expect("a broker")
+        Process::run(&mut self.command(Phase::Start)).expect("a broker")
+    }
+
+    /// Writes to a new topic, and then restores the metadata from before its creation.
+    fn add_stray(&self) {
+        let (meta, older) = (self.data().join("meta"), self.dir.path().join("older"));
+        copy_all(&meta, &older);
+        // A newer start counter would make the broker refuse that metadata.
+        let counter_file = self.data().join("start-counter");
+        let counter = fs::read(&counter_file).expect("the start counter");
+        let process = self.start();
+        let mut client = process.client();
+        assert_eq!(client.create_topic("stray", 1, &[]), ErrorCode::None);
+        assert_eq!(client.produce("stray", 0, -1, &crate::harness::batch(&[STRAY_VALUE])).0, ErrorCode::None);
+        process.kill();
+        fs::remove_dir_all(&meta).and_then(|()| fs::rename(older, meta)).expect("the metadata is restored");
+        fs::write(counter_file, counter).expect("the start counter is restored");
+    }
+
+    fn assert_stray_is_set_aside(&self) {
+        let entries = fs::read_dir(self.data().join("set-aside")).expect("set-aside data");
+        let mut segments =
+            entries.filter_map(|entry| fs::read(entry.ok()?.path().join("00000000000000000000.log")).ok());
+        let has_record =
+            |segment: Vec<u8>| segment.windows(STRAY_VALUE.len()).any(|bytes| bytes == STRAY_VALUE);
+        assert!(segments.any(has_record), "the stray partition's record is lost");
     }
 
     /// Starts a broker that dies at a step.
     fn start_doomed(&self, case: &Case) -> Result<Process, Ended> {
-        let mut command = self.command();
+        let mut command = self.command(case.phase);
         // A busy machine builds a backlog, and segments with deferred blocks are neither reused nor preallocated.
         if ["rename free", "allocate log"].iter().any(|step| case.step.ends_with(step)) {
             command.args(["--set", "journal.backlog_bytes=0"]);
@@ -214,8 +242,11 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
             dies(&mut process, case);
             (place, history)
         }
-        Phase::Start | Phase::Leftovers => {
+        Phase::Start | Phase::Leftovers | Phase::Shrink | Phase::Stray => {
             let place = Place::copy_of(&killed.place);
+            if case.phase == Phase::Stray {
+                place.add_stray();
+            }
             if case.phase == Phase::Leftovers {
                 for name in ["dead-00099999", "checkpoint-0", "checkpoint-1"] {
                     let path = place.data().join("cores/0").join(name);
@@ -276,6 +307,9 @@ fn check(place: &Place, mut history: History, phase: Phase) {
     let again = Seen::of(&process);
     assert_eq!(seen.differs(&again), Vec::<String>::new(), "a second start found something else");
     process.stop();
+    if phase == Phase::Stray {
+        place.assert_stray_is_set_aside();
+    }
     let mut verify = Command::new(env!("CARGO_BIN_EXE_ringlog"));
     let done = verify.args(["log", "verify"]).arg(place.data()).output().expect("the binary runs");
     assert!(done.status.success(), "ringlog log verify: {}", String::from_utf8_lossy(&done.stdout));
@@ -376,11 +410,14 @@ fn whatever_step_a_broker_dies_at_nothing_acknowledged_is_lost_or_there_twice() 
 fn no_step_of_a_broker_is_missing_from_the_table() {
     let place = Place::new();
     let trace = place.dir.path().join("trace");
-    let traced = || Process::run(place.command().env("FAILPOINT_TRACE", &trace)).expect("a broker");
-    let mut process = traced();
+    let traced = |phase| Process::run(place.command(phase).env("FAILPOINT_TRACE", &trace)).expect("a broker");
+    let mut process = traced(Phase::First);
     let mut history = History::begin(&process);
     history.run(process.addr, |acknowledged| killed_after(&mut process, acknowledged, 10 * WARM));
-    traced().stop();
+    traced(Phase::Start).stop();
+    place.add_stray();
+    traced(Phase::Shrink).stop();
+    place.assert_stray_is_set_aside();
     let seen: BTreeSet<String> =
         fs::read_to_string(&trace).expect("a trace").lines().map(str::to_owned).collect();
     let unknown: Vec<&String> = seen.iter().filter(|step| !steps::knows(step)).collect();

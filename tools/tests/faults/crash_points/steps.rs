@@ -17,12 +17,16 @@ pub(crate) enum Phase {
     Stop,
     /// It recovers a directory with a half-deleted file, and with checkpoint files that were once much longer.
     Leftovers,
+    /// It recovers with fewer cores.
+    Shrink,
+    /// It recovers a partition that its metadata does not know, and sets it aside.
+    Stray,
     /// It deletes a topic with a segment that is too large to remove at once.
     Delete,
     /// It copies a backlog whose maps are missing. The `backlog` tests run these cases, because they need a slow disk.
     Backfill,
 }
-use Phase::{Backfill, Delete, First, Full, Leftovers, Load, Start, Stop};
+use Phase::{Backfill, Delete, First, Full, Leftovers, Load, Shrink, Start, Stop, Stray};
 
 /// One death.
 #[derive(Clone, Debug)]
@@ -65,11 +69,17 @@ const STEPS: &[(&str, &[(Phase, u64)])] = &[
     ("write checkpoint", &[(Load, 3), (Start, 2), (Stop, 2)]),
     ("flush checkpoint", &[(Load, 3), (Start, 2), (Stop, 2)]),
     ("truncate checkpoint", &[(Leftovers, 1)]),
-    ("makedir inventory", &[]),
-    ("syncdir inventory", &[]),
+    ("makedir inventory", &[(First, 1)]),
+    ("syncdir inventory", &[(First, 1)]),
     ("write inventory", &[(First, 1), (Load, 3)]),
-    ("flush inventory", &[]),
-    ("remove inventory", &[]),
+    ("flush inventory", &[(Start, 1)]),
+    ("remove inventory", &[(Shrink, 1)]),
+    ("remove core-dir", &[(Shrink, 1)]),
+    ("replace start-counter", &[(First, 1), (Load, 2)]),
+    ("makedir set-aside", &[(Stray, 1)]),
+    ("replace manifest", &[(Stray, 1)]),
+    ("rename partition-dir", &[(Stray, 1)]),
+    ("syncdir set-aside", &[(Stray, 1)]),
     ("open log", &[(Load, 6), (Start, 2)]),
     ("allocate log", &[(Load, 6)]),
     ("write log", &[(Load, 40), (Start, 4)]),

@@ -40,6 +40,7 @@ fn features_for(event: &str) -> Option<&'static [Feature]> {
         "beats" => &[Groups],
         "share_acks" | "redeliveries" | "dead_letters" => &[ShareGroups],
         "tasks_revoked" | "commits_fenced" | "streams_transactions" => &[StreamsGroups, Transactions],
+        "partitions_added" | "offsets_reset" | "members_expired" => &[GroupOperations],
         "telemetry_pushes" => &[Telemetry],
         _ => return None,
     })
