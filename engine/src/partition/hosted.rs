@@ -71,6 +71,9 @@ pub(crate) struct Partition<D: Disk> {
     pub(crate) writes_lost: bool,
     /// Recovery found journal corruption that affects this partition. Reads are served and appends are rejected.
     pub(crate) quarantined: bool,
+    /// Files were missing or too short at startup. Nothing may change the replica until it is replaced. This is not
+    /// stored, so restoring the files is enough.
+    pub(crate) incomplete: bool,
     /// A worker is writing this partition's segment.
     pub(crate) writing: bool,
     pub(crate) quiesce: QuiesceState,
@@ -81,6 +84,8 @@ pub(crate) struct Partition<D: Disk> {
     pub(crate) last_batch_bytes: u32,
     /// The journal lane of the most recent batches.
     pub(crate) lane: Lane,
+    /// Until this time, a recent transaction keeps a relaxed partition in the durable lane.
+    pub(crate) durable_until: Instant,
     /// The ranges of `written` whose bytes are still in journal files.
     pub(crate) deferred: DeferredRanges,
     /// The holder of the write lock is backfilling, and may therefore be writing to a closed segment.
@@ -243,11 +248,13 @@ impl<D: Disk> Partition<D> {
             flush_failures: 0,
             writes_lost: false,
             quarantined: state.quarantined,
+            incomplete: false,
             writing: false,
             quiesce: QuiesceState::None,
             largest_extent_bytes: 0,
             last_batch_bytes: 0,
             lane: Lane::Durable,
+            durable_until: Instant(0),
             deferred: state.deferred,
             backfilling: false,
             backfill_retry_at: Instant(0),
@@ -389,7 +396,7 @@ impl<D: Disk> Partition<D> {
 
     /// Whether appending `records` more records requires a flush before the acknowledgement.
     pub(crate) fn needs_flush(&self, records: u64) -> bool {
-        !self.settings.is_relaxed() || self.relaxed_records + records >= self.settings.flush_messages
+        self.lane == Lane::Durable || self.relaxed_records + records >= self.settings.flush_messages
     }
 
     /// Whether this follower is quarantined until a leader determines its log end. Its files may hold records that
@@ -398,9 +405,14 @@ impl<D: Disk> Partition<D> {
         self.quarantined && self.role == Role::Follower
     }
 
+    /// Whether recovery found that records may be missing, so that the partition rejects appends.
+    pub(crate) fn lacks_records(&self) -> bool {
+        self.quarantined || self.incomplete
+    }
+
     /// Whether the partition is quarantined, is offline or has corrupt segments.
     pub(crate) fn is_unhealthy(&self) -> bool {
-        self.quarantined || self.offline || !self.corrupt_ranges.is_empty()
+        self.lacks_records() || self.offline || !self.corrupt_ranges.is_empty()
     }
 
     /// Updates the log state for a batch that was added to the open journal frame. `header` already has its offset and

@@ -22,6 +22,7 @@ mod monitoring;
 mod placement;
 mod planted_bugs;
 mod reassign;
+mod relaxed_transactions;
 mod replication;
 mod restored_controllers;
 mod returning_disks;

@@ -24,7 +24,7 @@ use super::state::BrokerLiveness;
 use crate::base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
 use crate::controller::{
     BrokerRegistration, absent_replica_records, completes_fencing, fence_records, preferred_leader_records,
-    quarantine_records, register_records, returned_replica_records,
+    quarantine_records, register_records, returned_replica_records, withhold_leadership,
 };
 use crate::io::Runtime;
 use crate::metadata::{AbsentReplica, Image, read_unflushed};
@@ -142,6 +142,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                     register_records(catalog.image(), &registration, may_be_incomplete, |node| {
                         self.is_broker_available(node)
                     });
+                withhold_leadership(&mut records, &registration, |key| self.context.node.was_incomplete(key));
                 records
                     .extend(crate::metadata::cluster_name::initial_record(catalog.image(), catalog.broker()));
                 records.extend(directories);

@@ -15,6 +15,7 @@ use crate::shard::buffer::state::WriteBuffer;
 use crate::shard::clock::state::ShardClock;
 use crate::shard::env::ShardEnv;
 use crate::shard::health::state::Health;
+use crate::shard::inventory::writer::InventoryWriter;
 use crate::shard::settings::CoreState;
 use crate::shard::space::state::SpaceMonitor;
 use crate::shard::table::state::PartitionTable;
@@ -36,8 +37,6 @@ pub(super) struct Unflushed {
     pub(super) files: Vec<u32>,
     /// Frames up to this one are flushed as soon as they are written.
     pub(super) requested: u64,
-    /// The last frame with a transactional batch or a marker.
-    pub(super) last_transactional: u64,
     /// An I/O error may have dropped frames up to this one. No later flush makes them durable, only a checkpoint.
     pub(super) suspect: u64,
     /// A background flush failed, so the lane must move to another file.
@@ -74,6 +73,7 @@ pub struct Journal<D: Disk> {
     /// Wakes the task that flushes the relaxed lane.
     pub(super) flush_wakeup: Signal,
     pub(super) high_watermarks: RefCell<PendingHighWatermarks>,
+    pub(super) inventory: InventoryWriter,
 }
 
 /// One lane of the [`Journal`].
@@ -146,6 +146,7 @@ impl<D: Disk> Journal<D> {
             lane_change_waits: Cell::new(false),
             flush_wakeup: Signal::new(),
             high_watermarks: RefCell::default(),
+            inventory: InventoryWriter::new(env.core),
         })
     }
 

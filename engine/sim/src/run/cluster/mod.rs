@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`features`] | the workloads and faults from which each seed draws a subset |
 //! | [`plan`] | the actions generated from a seed |
+//! | `aim` | plans that cause a given event |
 //! | `run` | executes the plan, then clears all faults and waits for convergence |
 //! | `machines` | broker starts, stops and faults |
 //! | `workload` | the partitions and their clients |
@@ -13,6 +14,7 @@
 //! | `members` | a consumer group |
 //! | `queue` | a share group |
 //! | `streams`, `streams_commit` | a streams group and its offset commits |
+//! | `group_operations` | added partitions, offset resets and member expiry, in a group of any type |
 //! | `telemetry` | a client metrics subscription and its client |
 //! | `transactor`, `keyed_writer` | the keyed topic's transactional and non-transactional producers |
 //! | `auditor` | the keyed topic's consumer |
@@ -34,12 +36,14 @@
 //!   watermark has reached the log end.
 
 mod admin;
+mod aim;
 mod auditor;
 mod brokers;
 mod committer;
 mod consumer;
 pub mod features;
 mod fetch;
+mod group_operations;
 mod history;
 mod invariants;
 mod keyed_writer;
@@ -85,6 +89,10 @@ impl SimulationPlan for plan::Plan {
     fn site_rates(&self) -> SiteRates {
         let overflow = if self.has(features::Feature::Overflow) { ALWAYS } else { 0 };
         [&self.backlog.site_rates[..], &[(Site::HighProducerEpoch, overflow)]].concat()
+    }
+
+    fn aim_at(&mut self, event: &str) {
+        aim::aim_at(self, event);
     }
 
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::brokers::BROKERS;
 use super::features::{Feature, FeatureOverrides};
+use super::group_operations::{HEARTBEAT_MS, SESSION_MS};
 use super::members::MEMBERS;
 use super::transactor;
 use crate::network::NetFaults;
@@ -30,7 +31,7 @@ const PARTITIONS_MAX: u64 = 2;
 pub(super) const INTERNAL_PARTITIONS: i32 = 2;
 
 /// A `segment.ms` that closes many segments in one run.
-const SHORT_SEGMENT_MS: u64 = 300;
+pub(super) const SHORT_SEGMENT_MS: u64 = 300;
 
 /// Time for the elections of [`Act::Diverge`], before another act can restore its link.
 const DIVERGENCE_TIME: Duration = Duration::from_secs(1);
@@ -287,6 +288,14 @@ impl Plan {
             ("group.streams.max.session.timeout.ms", LONGER_THAN_ANY_RUN_MS),
             ("group.streams.initial.rebalance.delay.ms", 500),
             ("group.streams.num.standby.replicas", 1),
+            ("group.initial.rebalance.delay.ms", 0),
+            ("group.min.session.timeout.ms", SESSION_MS),
+            ("group.consumer.min.session.timeout.ms", SESSION_MS),
+            ("group.consumer.min.heartbeat.interval.ms", HEARTBEAT_MS),
+            ("group.share.min.session.timeout.ms", SESSION_MS),
+            ("group.share.min.heartbeat.interval.ms", HEARTBEAT_MS),
+            ("group.streams.min.session.timeout.ms", SESSION_MS),
+            ("group.streams.min.heartbeat.interval.ms", HEARTBEAT_MS),
             // Releasing the default ballast would free more space than a run can use.
             ("ringlog.disk.ballast.bytes", 16 << 10),
         ];

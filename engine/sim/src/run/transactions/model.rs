@@ -31,7 +31,7 @@ pub(super) struct AcceptedBatch {
     pub(super) what: BatchRole,
     /// Its acknowledgement left, or a consumer saw it: it may never go away again.
     pub(super) promised: bool,
-    /// The `flush.messages` under which it was appended.
+    /// The `flush.messages` under which it was appended. It is always 1 for transactional batches and markers.
     pub(super) flush_messages: u64,
 }
 
@@ -108,13 +108,12 @@ impl Model {
     }
 
     /// Withdraws the promises for batches that `flush.messages` allows a power loss to take.
-    pub(super) fn lose_power(&mut self, had_errors: bool) {
+    pub(super) fn lose_power(&mut self, awaits_checkpoint: bool) {
         let promised = self.given.values().filter(|given| given.promised);
-        let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)), had_errors);
+        let flushed = flushed_end(promised.map(|given| (given.end, given.flush_messages)), awaits_checkpoint);
         self.given.iter_mut().for_each(|(base, given)| given.promised = *base < flushed);
-        // Losing a marker reopens its transaction, wherever that began.
         if self.given.range(flushed..).any(|(_, given)| given.flush_messages > 1) {
-            self.stable = 0;
+            self.stable = self.stable.min(flushed);
         }
     }
 
