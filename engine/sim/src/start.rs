@@ -55,6 +55,7 @@ pub async fn recover_each<D: Disk>(
         &engine::shard::StrayFilter::default(),
         cores,
         |_| false,
+        |_| false,
         engine::shard::LossPolicy::Refuse,
         now,
     )

@@ -37,7 +37,7 @@ const SCRIPTED: [Bug; 8] = [
     Bug::AcceptStaleResponse,
     Bug::SendUncommittedMetadata,
     Bug::IgnoreReplacedDisk,
-    Bug::DecideBeforeRelaxedFlush,
+    Bug::RelaxTransactionLog,
 ];
 
 /// The features that a cluster bug needs. Enabling only these makes its search short and its seeds cheap.
@@ -84,6 +84,7 @@ fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
         Bug::ReleaseForeignLocks | Bug::OmitDeadLetter => &[ShareGroups],
         Bug::ShareAbortedRecords => &[ShareGroups, Transactions],
         Bug::KeepTruncatedShareState => &[ShareGroups, UncleanElection],
+        Bug::SkipAddedPartition => &[GroupOperations],
         Bug::ReassignRevokingTask | Bug::AcceptZombieCommit => &[StreamsGroups],
         Bug::ForgetActiveTasks => &[StreamsGroups, Elections, Restarts],
         _ => return None,
@@ -134,6 +135,7 @@ fn plan(bug: Bug, seed: u64) -> Box<dyn SimulationPlan> {
         | Bug::ReplayWithoutMarkers
         | Bug::NameAbortedTooLate
         | Bug::KeepAborted
+        | Bug::RelaxTransactions
         | Bug::TransactionsNotCut => Box::new(transactions::Plan::of(seed)),
         _ => Box::new(Plan::of(seed)),
     }

@@ -243,8 +243,10 @@ bugs! {
     OmitRelaxedMark,
     /// A flush of the relaxed lane omits all but its newest file.
     FlushNewestRelaxedFile,
-    /// A transaction is decided before its records in the relaxed lane are flushed.
-    DecideBeforeRelaxedFlush,
+    /// Transactional batches and markers of relaxed topics are acknowledged without a flush.
+    RelaxTransactions,
+    /// `__transaction_state` follows a relaxed `flush.messages`.
+    RelaxTransactionLog,
     /// A deferred range also uses the batches that had its positions before a truncation.
     MapTruncatedBatches,
     /// A checkpoint omits the deferred ranges.
@@ -267,6 +269,8 @@ bugs! {
     OmitDeadLetter,
     /// Share state above the end of a truncated log is kept.
     KeepTruncatedShareState,
+    /// A share group applies `share.auto.offset.reset` to a partition that was added to its topic.
+    SkipAddedPartition,
     /// A streams task is reassigned before its owner has revoked it.
     ReassignRevokingTask,
     /// Replay drops the active tasks of streams group members.

@@ -15,6 +15,7 @@
 //! | `absent` | replicas whose directory was replaced or rolled back, and their return |
 //! | `isr`, `eligible` | the ISR and the eligible leader replicas (ELR) |
 //! | `elect`, `successors`, `longest_log`, `unclean` | partition leader elections |
+//! | `bootstrap_users` | SCRAM users that are created at startup |
 //! | `maintenance` | brokers that avoid leadership |
 //! | `data_loss`, `quarantine`, `rebuild` | replicas that are incomplete or corrupt |
 //! | `last_copy` | whether a log may be the last copy of acknowledged records |
@@ -27,6 +28,7 @@
 
 mod absent;
 pub mod balance;
+mod bootstrap_users;
 mod configs;
 mod cordon;
 mod create;
@@ -60,6 +62,7 @@ mod version;
 mod voters;
 
 pub use absent::{StartingDirectory, absent_replica_records, returned_replica_records};
+pub use bootstrap_users::BootstrapUsers;
 pub use configs::{AlterConfigs, AlterTarget, Alteration, alter_configs};
 pub use cordon::{LocalCordon, is_cordoned, is_directory_cordoned};
 pub use create::{CreateTopic, CreatedTopic, create_topics};
@@ -84,7 +87,7 @@ pub use membership::{
 };
 pub use move_to_core::move_to_core;
 pub use names::{TOPIC_NAME_BYTES_MAX, check_topic_name};
-pub use quarantine::quarantine_records;
+pub use quarantine::{quarantine_records, withhold_leadership};
 pub use reassign::{ReassignPartition, complete_reassignments, raise_replication, reassign};
 pub use rebuild::ReplicaRebuild;
 pub use start::{BrokerStart, start_records};

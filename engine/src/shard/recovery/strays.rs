@@ -9,7 +9,6 @@ use std::sync::Arc;
 use rustc_hash::FxHashSet;
 
 use super::error::{LossPolicy, RecoveryError};
-use super::ownership::read_checkpoints;
 use super::state::Recovery;
 use crate::base::{CoreId, LeaderEpoch, Now, Offset, PartitionKey, TopicId};
 use crate::config::TopicSettings;
@@ -20,13 +19,13 @@ use crate::metadata::Image;
 use crate::partition::assignment::HostedPartition;
 use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
-use crate::shard::checkpoint::newest::NewestCheckpoint;
+use crate::shard::checkpoint::newest::{NewestCheckpoint, read_checkpoints};
 use crate::shard::components::Shard;
 use crate::shard::env::UNKNOWN_TOPIC;
 use crate::shard::settings::CoreState;
 
 /// The key of the extra shard in [`Recovery::shards`].
-const STRAY_SHARD: CoreId = CoreId(u16::MAX);
+pub(super) const STRAY_SHARD: CoreId = CoreId(u16::MAX);
 
 /// Recognizes the stray replicas of one log directory. The default takes every unassigned partition for deleted.
 #[derive(Clone, Default)]

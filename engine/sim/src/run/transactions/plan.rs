@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::disk_faults::DiskFaultEvent;
-use super::partitions::{COMPACTED, PARTITIONS, draw_uncompacted};
+use super::partitions::{COMPACTED, PARTITIONS, RETAINED, draw_uncompacted};
 use crate::faults::StepSide;
 use crate::random::Random;
 use crate::run::backlog::BacklogPlan;
@@ -66,7 +66,6 @@ impl Plan {
             ops.push(Op { after, act: Act::Crash { end, stop, spread: random.bits() } });
         }
         if random.coin() {
-            // Like truncation, a power loss could reopen a transaction whose aborted records compaction has removed.
             insert_changes(&mut ops, &mut random, |random| Act::SetDurability {
                 partition: draw_uncompacted(random),
                 flush_messages: draw_flush_messages(random),
@@ -133,6 +132,15 @@ impl SimulationPlan for Plan {
 
     fn site_rates(&self) -> SiteRates {
         self.backlog.site_rates.clone()
+    }
+
+    fn aim_at(&mut self, event: &str) {
+        self.backlog.aim_at(event);
+        for op in self.ops.iter_mut().filter(|_| event == "copies_skipped") {
+            if let Act::Send { partition, .. } | Act::Commit { partition, .. } = &mut op.act {
+                *partition = RETAINED;
+            }
+        }
     }
 
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {

@@ -21,6 +21,7 @@ use crate::joined;
 use crate::random::Random;
 use crate::run::Outcome;
 use crate::run::backlog::{BacklogPlan, check_limit};
+use crate::run::durability::awaits_checkpoint;
 use crate::run::keep::ActSelection;
 use crate::run::plan::StopKind;
 use crate::run::story::Story;
@@ -240,7 +241,7 @@ impl Run {
             producer,
             epoch: client.epoch,
             next_sequence: client.next_sequence + records,
-            flush_messages: self.partitions[partition].hosted.settings.flush_messages,
+            flush_messages: if alone { self.partitions[partition].hosted.settings.flush_messages } else { 1 },
             what: if alone { BatchRole::Alone } else { BatchRole::Data },
             promised: false,
         };
@@ -268,7 +269,7 @@ impl Run {
             producer,
             epoch,
             next_sequence: if raises { 0 } else { client.next_sequence },
-            flush_messages: self.partitions[partition].hosted.settings.flush_messages,
+            flush_messages: 1,
             what: BatchRole::End(EndMarker { committed, coordinator_epoch: COORDINATOR_EPOCH }),
             promised: false,
         };
@@ -369,6 +370,7 @@ impl Run {
         }
         self.story.stops_at_steps += u64::from(self.world.is_cut());
         self.story.crashes += 1;
+        let awaits_checkpoint = awaits_checkpoint(&self.world, &self.shards);
         for shard in self.shards.drain(..) {
             self.story.count_journal(&shard.stats(), end != StopKind::Close);
             check_limit(&shard, self.backlog_limit, false)?;
@@ -379,7 +381,7 @@ impl Run {
             self.world.crash();
             self.partitions
                 .iter()
-                .for_each(|partition| partition.model.borrow_mut().lose_power(self.world.has_errors()));
+                .for_each(|partition| partition.model.borrow_mut().lose_power(awaits_checkpoint));
         }
         Ok(())
     }
@@ -420,6 +422,8 @@ impl Run {
             extent_bytes_min_reused: BLOCK,
             backlog_bytes_max: self.backlog_limit,
             retention_check_interval_ms: 100,
+            // Short enough for partitions to return to the relaxed lane between transactions.
+            durable_after_transaction: Duration::from_millis(3),
             ..ShardSettings::default()
         };
         self.world.begin_life(true);
