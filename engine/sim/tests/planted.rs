@@ -37,7 +37,7 @@ const SCRIPTED: [Bug; 8] = [
     Bug::AcceptStaleResponse,
     Bug::SendUncommittedMetadata,
     Bug::IgnoreReplacedDisk,
-    Bug::DecideBeforeRelaxedFlush,
+    Bug::RelaxTransactionLog,
 ];
 
 /// The features that a cluster bug needs. Enabling only these makes its search short and its seeds cheap.
@@ -66,7 +66,7 @@ fn cluster_features(bug: Bug) -> Option<&'static [Feature]> {
         | Bug::CompareEndsAlone
         | Bug::FollowOlderLeader => &[Divergence],
         Bug::JoinIsrEarly => &[Reassignment, Isolation],
-        Bug::ElectUnasked | Bug::ForgetUnclean | Bug::KeepShown => &[UncleanElection],
+        Bug::ElectUnasked | Bug::ForgetUnclean | Bug::KeepShown | Bug::TruncateLastCopy => &[UncleanElection],
         Bug::LoadUnsettled | Bug::CommitAlone => &[Groups, Crashes, Isolation],
         Bug::EndMoveTooSoon | Bug::KeepRemovedInSync | Bug::AddInSync | Bug::LeadRemoved | Bug::KeepMoved => {
             &[Reassignment]
@@ -135,6 +135,7 @@ fn plan(bug: Bug, seed: u64) -> Box<dyn SimulationPlan> {
         | Bug::ReplayWithoutMarkers
         | Bug::NameAbortedTooLate
         | Bug::KeepAborted
+        | Bug::RelaxTransactions
         | Bug::TransactionsNotCut => Box::new(transactions::Plan::of(seed)),
         _ => Box::new(Plan::of(seed)),
     }

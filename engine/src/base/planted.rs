@@ -141,6 +141,8 @@ bugs! {
     ForgetUnclean,
     /// What readers have seen keeps a log from being cut also after an unclean election.
     KeepShown,
+    /// A follower truncates acknowledged records without setting them aside.
+    TruncateLastCopy,
     /// A restarted replica leads without a comparison of logs, and followers ignore their stored high watermark.
     TrustRestartedReplica,
     /// A coordinator loads what a new leader shows already.
@@ -241,8 +243,10 @@ bugs! {
     OmitRelaxedMark,
     /// A flush of the relaxed lane omits all but its newest file.
     FlushNewestRelaxedFile,
-    /// A transaction is decided before its records in the relaxed lane are flushed.
-    DecideBeforeRelaxedFlush,
+    /// Transactional batches and markers of relaxed topics are acknowledged without a flush.
+    RelaxTransactions,
+    /// `__transaction_state` follows a relaxed `flush.messages`.
+    RelaxTransactionLog,
     /// A deferred range also uses the batches that had its positions before a truncation.
     MapTruncatedBatches,
     /// A checkpoint omits the deferred ranges.

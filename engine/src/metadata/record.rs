@@ -43,7 +43,9 @@
 //! with −1 for no unclean election, and then {list of i32 ELR, list of i32 last known ELR}.
 //! Version 5 is for a partition with recorded log directories: as version 4, and then a list of {i32 node, uuid directory,
 //! u64 move ID}. Version 6 is for a partition with absent replicas: as version 5, and then a list of {uuid directory, i32 node,
-//! uuid incarnation, u64 metadata index, u8 was eligible}. All others are written as version 1.
+//! uuid incarnation, u64 metadata index, u8 was eligible}.
+//! Version 7 is for a partition that had a doubtful election or a DeleteRecords: as version 6, and then {i32 leader epoch or −1,
+//! i64 log start offset}. All others are written as version 1.
 
 use std::sync::Arc;
 
@@ -64,7 +66,7 @@ use super::directories::{
 };
 use super::partition_state::{PartitionState, Reassignment};
 use super::voters::{VoterSet, put_replicas, take_replicas};
-use crate::base::{CoreId, LeaderEpoch, NodeId, PartitionKey, ProducerId, TopicId};
+use crate::base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey, ProducerId, TopicId};
 use crate::io::Address;
 
 /// The version of a record without anything new.
@@ -87,6 +89,9 @@ const VERSION_OF_DIRECTORIES: u8 = 5;
 
 /// The version of a partition with absent replicas.
 const VERSION_OF_ABSENT: u8 = 6;
+
+/// The version of a partition that had a doubtful election or a DeleteRecords.
+const VERSION_OF_LOG_START: u8 = 7;
 
 /// The metadata version that introduces eligible leader replicas.
 pub const ELR_LEVEL: u8 = 4;
@@ -162,7 +167,7 @@ impl MetadataRecord {
             MetadataRecord::ClientMetricsSet { .. } | MetadataRecord::ClientMetricsRemoved { .. } => {
                 SHARE_GROUPS_LEVEL
             }
-            _ if self.version() == VERSION_OF_ABSENT => RECOVERY_LEVEL,
+            _ if self.version() >= VERSION_OF_ABSENT => RECOVERY_LEVEL,
             _ if self.version() == VERSION_OF_DIRECTORIES => DIRECTORIES_LEVEL,
             _ if self.version() == VERSION_OF_ELR => ELR_LEVEL,
             // Older brokers can read this record, but would place replicas on the controller.
@@ -280,7 +285,7 @@ impl MetadataRecord {
         let mut r = Reader(bytes);
         let (kind, version) = (r.u8()?, r.u8()?);
         let is_of_partition =
-            matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_ABSENT);
+            matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_LOG_START);
         if version != VERSION && !is_of_partition {
             return Err(Malformed::UnknownRecord { kind, version });
         }
@@ -357,6 +362,7 @@ impl MetadataRecord {
         match self {
             MetadataRecord::PartitionCreated { state, .. }
             | MetadataRecord::PartitionChanged { state, .. } => match state {
+                _ if state.doubtful_epoch.is_some() || state.log_start > Offset::ZERO => VERSION_OF_LOG_START,
                 _ if !state.absent.is_empty() => VERSION_OF_ABSENT,
                 _ if !state.directories.is_empty() => VERSION_OF_DIRECTORIES,
                 _ if state.holds_high_watermark() => VERSION_OF_ELR,
@@ -430,6 +436,10 @@ fn put_state(out: &mut Vec<u8>, state: &PartitionState, version: u8) {
     if version >= VERSION_OF_ABSENT {
         put_absent_replicas(out, &state.absent);
     }
+    if version >= VERSION_OF_LOG_START {
+        out.extend_from_slice(&state.doubtful_epoch.map_or(-1, |epoch| epoch.0).to_be_bytes());
+        out.extend_from_slice(&state.log_start.0.to_be_bytes());
+    }
 }
 
 fn take_nodes(r: &mut Reader<'_>) -> Result<Vec<NodeId>, Malformed> {
@@ -463,6 +473,16 @@ fn take_state(r: &mut Reader<'_>, version: u8) -> Result<PartitionState, Malform
             Vec::new()
         },
         absent: if version >= VERSION_OF_ABSENT { take_absent_replicas(r)? } else { Vec::new() },
+        doubtful_epoch: match version {
+            VERSION_OF_LOG_START.. => Some(LeaderEpoch(r.i32()?)).filter(|epoch| epoch.0 != -1),
+            _ => None,
+        },
+        log_start: match version {
+            VERSION_OF_LOG_START.. => {
+                Some(Offset(r.i64()?)).filter(|start| start.0 >= 0).ok_or(Malformed::Range)?
+            }
+            _ => Offset::ZERO,
+        },
     })
 }
 

@@ -46,6 +46,7 @@
 //! | `audit_topic`, `sessions` | writing audit events; fetch session ids (KIP-227) |
 //! | `share_sessions` | the share sessions of the broker (KIP-932) |
 //! | `process`, `clients`, `last_write` | broker-wide state; authentication and quotas; idle detection |
+//! | `set_aside_expiry` | counting set-aside records, and deleting those that are redundant |
 //! | `log_dirs`, `keep_replicas` | the log directories and their cores; keeping replicas where their files are |
 //! | `catalog`, `view` | topics with effective settings; the nodes advertised on a listener |
 //! | `mailbox`, `connection` | cross-core messages; response ordering and memory of client connections |
@@ -104,6 +105,7 @@ mod repair;
 mod replicas;
 mod requests;
 mod sessions;
+mod set_aside_expiry;
 mod share;
 mod share_sessions;
 mod share_state;
@@ -132,6 +134,7 @@ pub use groups::lag_report::{CommitLag, GroupLag, TopicLag};
 pub use groups::members::GroupMember;
 pub use groups::run::Groups;
 pub use last_write::LastWrite;
+pub use liveness::membership_fault::MembershipFault;
 pub use log_dirs::{LogDir, LogDirFailure, LogDirs};
 pub use mailbox::message::CoreMessage;
 pub use measure::counters::{CloseReason, Counter, Counters};

@@ -10,6 +10,7 @@
 //! | `damage` | Lists the corruption that a stopped or running broker has recorded |
 //! | `seal` | Completes the segments after a crash, or after a shutdown that left a backlog |
 //! | `salvage` | Rebuilds a directory that has lost files |
+//! | `set_aside` | Lists the records that a broker has set aside |
 //! | `backlog` | Reads segments whose deferred ranges are still in journal files |
 //! | `files` | Lists directories and reads small files |
 //! | `batches`, `checkpoints`, `indexes`, `journals` | Readers for each file type |
@@ -26,6 +27,7 @@ mod journals;
 mod lines;
 mod salvage;
 mod seal;
+mod set_aside;
 mod verify;
 
 use std::io::Write;
@@ -59,6 +61,8 @@ enum LogCommand {
     Verify(VerifyArgs),
     /// List the corrupt ranges and quarantined partitions that a broker has recorded; exit with 5 if there are any
     Damage(damage::DamageArgs),
+    /// List the truncated records and stray replicas that a broker has kept; `log dump` prints their contents
+    SetAside(set_aside::SetAsideArgs),
     /// Copy all records from a stopped broker's journals to its segments, after a crash or with a backlog
     Seal(seal::SealArgs),
     /// Accept the loss of missing or corrupt files, and rebuild a stopped broker's partitions from the records that remain
@@ -124,6 +128,12 @@ pub fn run_to(args: &LogArgs, to: impl Write) -> anyhow::Result<u64> {
         LogCommand::Salvage(args) => {
             let mut out = LinePrinter::new(to, json);
             salvage::salvage(args, &mut out)?;
+            out.finish()?;
+            Ok(0)
+        }
+        LogCommand::SetAside(args) => {
+            let mut out = LinePrinter::new(to, json);
+            set_aside::list(args, &mut out)?;
             out.finish()?;
             Ok(0)
         }

@@ -9,7 +9,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::reconnects::Reconnects;
-use super::state::{FetchedMetadata, MetadataQuorum, ObserverProgress};
+use super::replica_progress::ReplicaProgress;
+use super::state::{FetchedMetadata, MetadataQuorum};
 use crate::base::{CoreId, NodeId};
 use crate::io::Runtime;
 use crate::metadata::Position;
@@ -164,7 +165,13 @@ impl<R: Runtime> MetadataQuorum<R> {
         after: Position,
     ) {
         let now = self.context.monotonic();
-        self.observers.borrow_mut().insert(to, ObserverProgress { end: after.index, at: now });
+        let progress = ReplicaProgress::after(
+            self.observers.borrow().get(&to),
+            after.index,
+            now,
+            self.applied_index.get(),
+        );
+        self.observers.borrow_mut().insert(to, progress);
         self.wait_until(now.after(RESPONSE_TIMEOUT), || self.is_confirmed()).await;
         if !self.is_confirmed() {
             return;

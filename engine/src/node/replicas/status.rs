@@ -41,6 +41,9 @@ impl<R: Runtime> ReplicaManager<R> {
                 {
                     counts.add(partition, self.context.node.id, entry.settings.min_insync_replicas.into());
                 }
+                let is_assigned =
+                    self.context.id.0 == 0 && partition.replicas.contains(&self.context.node.id);
+                counts.unopened += u64::from(is_assigned && !self.context.node.has_replica(partition));
                 counts.leaderless_anywhere += u64::from(partition.leader.is_none());
             }
         }
@@ -52,7 +55,7 @@ impl<R: Runtime> ReplicaManager<R> {
         if self.shard.replica_log().is_incomplete(key) {
             return None;
         }
-        let ends = self.shard.replica_log().replica_offsets(key)?;
+        let ends = self.shard.replica_log().replica_offsets(key).filter(|_| !self.is_retiring(key))?;
         Some(LogReport {
             leader_epoch: self.shard.table().leader_epoch(key)?,
             last_epoch: ends.last_epoch,

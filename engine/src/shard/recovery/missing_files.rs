@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::error::{LossPolicy, RecoveryError};
 use super::state::Recovery;
+use super::strays::STRAY_SHARD;
 use crate::base::{CoreId, PartitionKey};
 use crate::io::{Disk, FileName};
 use crate::journal::JournalEntry;
@@ -100,6 +101,10 @@ impl<D: Disk> Recovery<D> {
     ) -> Result<(), RecoveryError> {
         let place = &entry.place;
         let Some(extent) = entry.extent().filter(|_| self.continues_log(core, place)) else { return Ok(()) };
+        // The previous run may have deleted the files of a stray, or set them aside.
+        if self.owner[&place.key] == STRAY_SHARD {
+            return Ok(());
+        }
         let file = FileName::partition_dir(place.key).join(SegmentFile::Log.name(place.segment));
         if !self.extent_files.contains_key(&file) {
             let length = self.disk.lengths(vec![file.clone()]).await?.pop().flatten();

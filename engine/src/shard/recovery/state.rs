@@ -8,6 +8,7 @@ use super::coverage::{CheckpointCoverage, lane_position};
 use super::error::{LossPolicy, RecoveryError};
 use super::numbering::LaneNumbering;
 use super::report::RecoveryReport;
+use super::strays::StrayFilter;
 use crate::base::{Bug, CoreId, Now, Offset, PartitionKey, planted};
 use crate::io::{Disk, FileName};
 use crate::journal::{Lane, PerLane};
@@ -57,6 +58,7 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) has_orphaned_states: bool,
     /// Why any partition may lack records, for each core whose recovery continued after such an error.
     pub(super) losses: BTreeMap<CoreId, RecoveryError>,
+    pub(super) strays: StrayFilter,
     /// The length of each segment file that a replayed extent refers to, if it exists.
     pub(super) extent_files: FxHashMap<FileName, Option<u64>>,
     /// The journals that were read ahead to explain a missing file.
@@ -92,6 +94,7 @@ impl<D: Disk> Recovery<D> {
     pub(super) async fn assemble(
         disk: &D,
         hosted: impl Iterator<Item = HostedPartition>,
+        strays: StrayFilter,
         old: BTreeMap<CoreId, NewestCheckpoint>,
         new: impl IntoIterator<Item = CoreId>,
         policy: LossPolicy,
@@ -161,7 +164,7 @@ impl<D: Disk> Recovery<D> {
             shard.inner.journal.restore_inventory(inventories.remove(&core).unwrap_or_default().journals);
             (core, shard)
         });
-        Ok(Recovery {
+        let mut recovery = Recovery {
             disk: disk.clone(),
             shards: shards.collect(),
             owner,
@@ -180,9 +183,14 @@ impl<D: Disk> Recovery<D> {
             restored_from_journal: Vec::new(),
             has_orphaned_states: false,
             losses,
+            strays,
             extent_files: FxHashMap::default(),
             journaled: JournaledChanges::default(),
             report: RecoveryReport { unreadable_skipped: passed_over, ..RecoveryReport::default() },
-        })
+        };
+        for (core, state) in BTreeMap::from_iter(states).values() {
+            recovery.adopt_stray(*core, state).await?;
+        }
+        Ok(recovery)
     }
 }

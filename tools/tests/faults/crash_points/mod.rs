@@ -3,10 +3,10 @@
 //!
 //! `cargo test -p ringlog --test faults crash_points`. The steps are those of
 //! `store::failpoint`; `steps` says which of them are tried when. A step that is never reached fails its case.
-//! `ONLY="write journal"` runs the cases with that in their name.
+//! `ONLY="write journal,swap"` runs the cases with either in their name.
 
 mod history;
-mod steps;
+pub(crate) mod steps;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -31,6 +31,11 @@ const HIT_WITHIN: Duration = Duration::from_secs(120);
 
 /// Brokers that run at a time: they wait for their disk most of the time.
 const AT_A_TIME: usize = 6;
+
+/// A file of this size is deleted in several steps.
+const LARGE_FILE_BYTES: u64 = 3 << 20;
+
+const STRAY_VALUE: &[u8] = b"the only copy of this record";
 
 const SETTINGS: [&str; 10] = [
     "memory.pool_bytes=16777216",
@@ -74,19 +79,45 @@ impl Place {
         fs::write(self.armed(), "").expect("armed");
     }
 
-    fn command(&self) -> Command {
+    fn command(&self, phase: Phase) -> Command {
+        let cores = if phase == Phase::Shrink { "0" } else { "0,1" };
         let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
-        command.args(serve(&self.data(), "0,1", &SETTINGS));
+        command.args(serve(&self.data(), cores, &SETTINGS));
         command
     }
 
     fn start(&self) -> Process {
-        Process::run(&mut self.command()).expect("a broker")
+        Process::run(&mut self.command(Phase::Start)).expect("a broker")
+    }
+
+    /// Writes to a new topic, and then restores the metadata from before its creation.
+    fn add_stray(&self) {
+        let (meta, older) = (self.data().join("meta"), self.dir.path().join("older"));
+        copy_all(&meta, &older);
+        // A newer start counter would make the broker refuse that metadata.
+        let counter_file = self.data().join("start-counter");
+        let counter = fs::read(&counter_file).expect("the start counter");
+        let process = self.start();
+        let mut client = process.client();
+        assert_eq!(client.create_topic("stray", 1, &[]), ErrorCode::None);
+        assert_eq!(client.produce("stray", 0, -1, &crate::harness::batch(&[STRAY_VALUE])).0, ErrorCode::None);
+        process.kill();
+        fs::remove_dir_all(&meta).and_then(|()| fs::rename(older, meta)).expect("the metadata is restored");
+        fs::write(counter_file, counter).expect("the start counter is restored");
+    }
+
+    fn assert_stray_is_set_aside(&self) {
+        let entries = fs::read_dir(self.data().join("set-aside")).expect("set-aside data");
+        let mut segments =
+            entries.filter_map(|entry| fs::read(entry.ok()?.path().join("00000000000000000000.log")).ok());
+        let has_record =
+            |segment: Vec<u8>| segment.windows(STRAY_VALUE.len()).any(|bytes| bytes == STRAY_VALUE);
+        assert!(segments.any(has_record), "the stray partition's record is lost");
     }
 
     /// Starts a broker that dies at a step.
     fn start_doomed(&self, case: &Case) -> Result<Process, Ended> {
-        let mut command = self.command();
+        let mut command = self.command(case.phase);
         // A busy machine builds a backlog, and segments with deferred blocks are neither reused nor preallocated.
         if ["rename free", "allocate log"].iter().any(|step| case.step.ends_with(step)) {
             command.args(["--set", "journal.backlog_bytes=0"]);
@@ -155,8 +186,8 @@ fn touch(line: &mut Client) -> Result<(), Gone> {
     let configs = vec![create_topics::TopicConfig { name: "flush.messages", value: Some("1000000") }];
     let relaxed = create_topics::Topic { name: "touched-relaxed", configs, ..topic.clone() };
     line.try_call(7, &create_topics::Request { topics: vec![topic, relaxed], ..Default::default() })?;
-    for partition in [0, 1] {
-        let frame = line.produce_frame(9, "touched", partition, -1, &crate::harness::batch(&[b"x"]));
+    for (topic, partition) in [("touched", 0), ("touched", 1), ("touched-relaxed", 0)] {
+        let frame = line.produce_frame(9, topic, partition, -1, &crate::harness::batch(&[b"x"]));
         line.try_send(&frame)?;
         line.try_receive(ApiKey::Produce, 9)?;
     }
@@ -211,8 +242,18 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
             dies(&mut process, case);
             (place, history)
         }
-        Phase::Start => {
+        Phase::Start | Phase::Leftovers | Phase::Shrink | Phase::Stray => {
             let place = Place::copy_of(&killed.place);
+            if case.phase == Phase::Stray {
+                place.add_stray();
+            }
+            if case.phase == Phase::Leftovers {
+                for name in ["dead-00099999", "checkpoint-0", "checkpoint-1"] {
+                    let path = place.data().join("cores/0").join(name);
+                    let file = fs::File::options().create(true).append(true).open(path).expect("a file");
+                    file.set_len(LARGE_FILE_BYTES).expect("it grows");
+                }
+            }
             place.arm();
             match place.start_doomed(case) {
                 Ok(mut process) => dies(&mut process, case),
@@ -222,6 +263,26 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
             }
             (place, killed.history.clone())
         }
+        Phase::Delete => {
+            let place = Place::copy_of(&killed.place);
+            let process = place.start();
+            let (mut client, batch) = (process.client(), crate::harness::batch(&[&[7; 700_000]]));
+            assert_eq!(client.create_topic("large", 1, &[]), ErrorCode::None);
+            for _ in 0..LARGE_FILE_BYTES.div_ceil(batch.len() as u64) {
+                assert_eq!(client.produce("large", 0, -1, &batch).0, ErrorCode::None);
+            }
+            // A clean shutdown writes the whole segment.
+            process.stop();
+            let mut process = place.start_doomed(case).expect("it is not armed yet");
+            let mut client = process.client();
+            place.arm();
+            let request =
+                delete_topics::Request { topic_names: vec!["large"], timeout_ms: 1000, ..Default::default() };
+            let _ = client.try_call(4, &request);
+            dies(&mut process, case);
+            (place, killed.history.clone())
+        }
+        Phase::Backfill => unreachable!("the backlog tests run {case}"),
         Phase::Stop => {
             let place = Place::copy_of(&killed.place);
             let mut process = place.start_doomed(case).expect("it is not armed yet");
@@ -246,6 +307,9 @@ fn check(place: &Place, mut history: History, phase: Phase) {
     let again = Seen::of(&process);
     assert_eq!(seen.differs(&again), Vec::<String>::new(), "a second start found something else");
     process.stop();
+    if phase == Phase::Stray {
+        place.assert_stray_is_set_aside();
+    }
     let mut verify = Command::new(env!("CARGO_BIN_EXE_ringlog"));
     let done = verify.args(["log", "verify"]).arg(place.data()).output().expect("the binary runs");
     assert!(done.status.success(), "ringlog log verify: {}", String::from_utf8_lossy(&done.stdout));
@@ -311,7 +375,11 @@ fn whatever_step_a_broker_dies_at_nothing_acknowledged_is_lost_or_there_twice() 
     let killed = Killed::under_load();
     let full: LazyLock<Killed> = LazyLock::new(Killed::with_its_metadata_nearly_full);
     let wanted = std::env::var("ONLY").unwrap_or_default();
-    let cases: Vec<Case> = cases().into_iter().filter(|case| case.to_string().contains(&wanted)).collect();
+    let mut cases = cases();
+    cases.retain(|case| {
+        case.phase != Phase::Backfill && wanted.split(',').any(|part| case.to_string().contains(part))
+    });
+    assert!(!cases.is_empty(), "ONLY={wanted} matches no case");
     let (count, left) = (cases.len(), Mutex::new(cases.into_iter()));
     let failed = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
@@ -342,11 +410,14 @@ fn whatever_step_a_broker_dies_at_nothing_acknowledged_is_lost_or_there_twice() 
 fn no_step_of_a_broker_is_missing_from_the_table() {
     let place = Place::new();
     let trace = place.dir.path().join("trace");
-    let traced = || Process::run(place.command().env("FAILPOINT_TRACE", &trace)).expect("a broker");
-    let mut process = traced();
+    let traced = |phase| Process::run(place.command(phase).env("FAILPOINT_TRACE", &trace)).expect("a broker");
+    let mut process = traced(Phase::First);
     let mut history = History::begin(&process);
     history.run(process.addr, |acknowledged| killed_after(&mut process, acknowledged, 10 * WARM));
-    traced().stop();
+    traced(Phase::Start).stop();
+    place.add_stray();
+    traced(Phase::Shrink).stop();
+    place.assert_stray_is_set_aside();
     let seen: BTreeSet<String> =
         fs::read_to_string(&trace).expect("a trace").lines().map(str::to_owned).collect();
     let unknown: Vec<&String> = seen.iter().filter(|step| !steps::knows(step)).collect();

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`features`] | the workloads and faults from which each seed draws a subset |
 //! | [`plan`] | the actions generated from a seed |
+//! | `aim` | plans that cause a given event |
 //! | `run` | executes the plan, then clears all faults and waits for convergence |
 //! | `machines` | broker starts, stops and faults |
 //! | `workload` | the partitions and their clients |
@@ -28,6 +29,7 @@
 //! Invariants:
 //! - A batch that was acknowledged with `acks=all`, or read by a consumer, keeps its offset across leader
 //!   changes.
+//! - An acknowledged batch that an unclean election removes from the log is set aside.
 //! - Batches of idempotent producers are never duplicated.
 //! - A transaction is atomic across its partitions and its offset commit.
 //! - Replicas hold the same bytes at the same offset.
@@ -35,6 +37,7 @@
 //!   watermark has reached the log end.
 
 mod admin;
+mod aim;
 mod auditor;
 mod brokers;
 mod committer;
@@ -87,6 +90,10 @@ impl SimulationPlan for plan::Plan {
     fn site_rates(&self) -> SiteRates {
         let overflow = if self.has(features::Feature::Overflow) { ALWAYS } else { 0 };
         [&self.backlog.site_rates[..], &[(Site::HighProducerEpoch, overflow)]].concat()
+    }
+
+    fn aim_at(&mut self, event: &str) {
+        aim::aim_at(self, event);
     }
 
     fn carry_out(&self, keep: Option<&ActSelection>, printed: bool) -> Outcome {
