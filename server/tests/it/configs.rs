@@ -406,7 +406,7 @@ fn a_listener_has_its_own_connection_rate() {
     assert!(serves_burst());
     assert_eq!(set(&mut client, THIS, RATE, "1").0, ErrorCode::None);
     assert!(!serves_burst());
-    assert_eq!(set(&mut client, THIS, RATE, "fast").0, ErrorCode::InvalidConfig);
+    assert_eq!(set(&mut client, THIS, RATE, "fast").0, ErrorCode::InvalidRequest);
 }
 
 #[test]
