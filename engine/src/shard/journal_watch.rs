@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::backlog::read::Unreadable;
 use super::components::Shard;
-use crate::io::{Disk, DiskResult, Runtime};
+use crate::io::{Disk, DiskFault, DiskResult, Runtime};
 use crate::journal::{JournalFile, Lane};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,7 +68,11 @@ impl<D: Disk> Shard<D> {
         if lost.iter().any(has_readable_backlog) {
             let slots = inner.table.borrow().slots().len() as u32;
             for slot in 0..slots {
-                inner.backfiller.backfill_partition(slot, Unreadable::Fail).await?;
+                match inner.backfiller.backfill_partition(slot, Unreadable::Fail).await {
+                    // It also needs a lost file that is not open. The background backfill reports that, and retries.
+                    Err(error) if error.fault == DiskFault::NotFound => {}
+                    backfilled => backfilled?,
+                }
             }
         }
         Ok(self.checkpoint_unless_stopping().await? && self.checkpoint_unless_stopping().await?)

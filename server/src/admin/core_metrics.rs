@@ -108,7 +108,12 @@ const SHARD: &[ShardMetric] = &[
     ),
     ("segment_errors", "counter", "Failed operations on segment files.", |r| r.shard.segment_errors),
     ("offline", "gauge", "1 while the core's journal cannot be written.", |r| r.shard.offline),
-    ("journals_failed", "counter", "Journal files that had an I/O error.", |r| r.shard.journals_failed),
+    (
+        "journals_failed",
+        "counter",
+        "Journal files that had an I/O error, or that another process deleted.",
+        |r| r.shard.journals_failed,
+    ),
     ("checkpoints_failed", "counter", "Failed checkpoint attempts. They are retried.", |r| {
         r.shard.checkpoints_failed
     }),

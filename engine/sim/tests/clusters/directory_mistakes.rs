@@ -89,6 +89,19 @@ impl Fixture {
         TOPICS.map(|topic| self.0.produce(topic, "record"))
     }
 
+    /// Fills the data disk's topic up to offset `end`, with records that stay in the journal until `decide(None)`.
+    fn build_backlog(&self, end: i64) {
+        decide(Some(Box::new(|site| matches!(site, Site::DeferCopy | Site::HoldBackfill))));
+        for offset in 1..end {
+            assert_eq!(self.0.produce(TOPICS[1], &"x".repeat(20_000)), Some(offset));
+        }
+        let shard = self.0.nodes[0].as_ref().expect("the broker runs").cores[1].shard.clone();
+        self.0.universe.run_until(0, async move {
+            assert_eq!(shard.checkpointer().checkpoint_both().await, Ok(true));
+            assert!(shard.stats().backlog_bytes > 0);
+        });
+    }
+
     #[track_caller]
     fn assert_starts_at(&mut self, offsets: [i64; 2]) {
         self.start().expect("the broker starts");
@@ -270,16 +283,10 @@ fn records_survive_the_loss_of_the_journal_files_of_a_running_broker() {
     let truncate: fn(&Fixture, &str) = |fixture, name| fixture.disk(1).edit_file(name, Vec::clear);
     for (mistake, has_backlog) in [(delete, false), (replace, false), (truncate, false), (delete, true)] {
         let mut fixture = Fixture::standalone();
-        decide(Some(Box::new(move |site| {
-            has_backlog && matches!(site, Site::DeferCopy | Site::HoldBackfill)
-        })));
-        let count = if has_backlog { 60 } else { 2 };
-        for offset in 1..count {
-            assert_eq!(fixture.0.produce(TOPICS[1], &"x".repeat(20_000)), Some(offset));
+        let count = if has_backlog { 10 } else { 1 };
+        if has_backlog {
+            fixture.build_backlog(count);
         }
-        let backlog =
-            fixture.0.nodes[0].as_ref().expect("the broker runs").cores[1].shard.stats().backlog_bytes;
-        assert_eq!(backlog > 0, has_backlog);
         fixture
             .disk(1)
             .file_names(|name| name.contains("/journal-"))
@@ -291,4 +298,17 @@ fn records_survive_the_loss_of_the_journal_files_of_a_running_broker() {
         decide(None);
         fixture.assert_starts_at([3, count + 2]);
     }
+}
+
+#[test]
+fn a_retained_journal_file_that_is_moved_away_at_run_time_can_be_put_back() {
+    const OLDEST: &str = "cores/0/journal-00000000";
+    let mut fixture = Fixture::standalone();
+    fixture.build_backlog(60);
+    let moved = fixture.files(1, OLDEST);
+    fixture.disk(1).remove_file(OLDEST);
+    decide(None);
+    fixture.0.universe.pass(SETTLED);
+    fixture.replace_files(1, moved);
+    fixture.assert_starts_at([1, 60]);
 }

@@ -151,8 +151,17 @@ impl<D: Disk> Backfiller<D> {
             self.space.record_admitted(end - range.start);
         }
         let mut bytes = vec![0; (end - range.start) as usize];
-        let read =
+        let mut read =
             self.backlog.read_deferred(log.partition, &range, range.start, &mut bytes, unreadable).await?;
+        if read.missing_bytes > 0 && unreadable == Unreadable::Fail {
+            // The operator can still put a missing file back, unless zeros have taken the place of its records.
+            self.backlog.check_files_exist(&range).await?;
+            // It may have returned just after the read.
+            read = self
+                .backlog
+                .read_deferred(log.partition, &range, range.start, &mut bytes, unreadable)
+                .await?;
+        }
         Ok(Some(Step { log, range, bytes, read }))
     }
 

@@ -1,8 +1,9 @@
 //! Opens retained journal files, and reads around their bad blocks.
 
 use super::state::Backlog;
-use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskResult, FileName, Open};
+use crate::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, Open};
 use crate::journal::file_name;
+use crate::partition::deferred::DeferredRange;
 
 /// The maximum number of retained files that stay open.
 const OPEN_FILES_MAX: usize = 64;
@@ -35,6 +36,27 @@ impl<D: Disk> Backlog<D> {
             }
         }
         Ok(None)
+    }
+
+    /// Fails if a journal file that `range` spans is missing.
+    pub(in crate::shard) async fn check_files_exist(&self, range: &DeferredRange) -> DiskResult<()> {
+        let span = range.first.incarnation..=range.last.incarnation;
+        let files: Vec<(u64, u32)> = self
+            .state
+            .borrow()
+            .files
+            .range(span)
+            .map(|(incarnation, file)| (*incarnation, file.number))
+            .collect();
+        for (incarnation, number) in files {
+            if self.open_retained(incarnation).await?.is_none()
+                && self.state.borrow().files.contains_key(&incarnation)
+            {
+                let file = FileName::core_dir(self.env.core).join(file_name(number));
+                return Err(DiskError { op: DiskOp::Open, file, fault: DiskFault::NotFound, errno: 0 });
+            }
+        }
+        Ok(())
     }
 
     fn cached_handle(&self, incarnation: u64) -> Option<D::File> {

@@ -45,7 +45,14 @@ impl<D: Disk> Backlog<D> {
         let (map, read_error) =
             match stored.ok().flatten().and_then(|bytes| JournalMap::decode(&bytes, incarnation)) {
                 Some(map) => (map, None),
-                None => self.rebuild_map(incarnation).await?,
+                None => match self.open_retained(incarnation).await? {
+                    Some(file) => self.rebuild_map(&file, incarnation).await?,
+                    // Not cached, because the file may be put back.
+                    None => {
+                        let map = Rc::new(JournalMap::new(incarnation));
+                        return Ok(CachedMap { incarnation, map, memory_bytes: 0, read_error: None });
+                    }
+                },
             };
         let cached =
             CachedMap { incarnation, memory_bytes: map.memory_bytes(), map: Rc::new(map), read_error };
@@ -81,11 +88,12 @@ impl<D: Disk> Backlog<D> {
     }
 
     /// Builds a map from the file's valid frames, and saves it unless a part of the file was unreadable.
-    async fn rebuild_map(&self, incarnation: u64) -> DiskResult<(JournalMap, Option<DiskError>)> {
-        let Some(file) = self.open_retained(incarnation).await? else {
-            return Ok((JournalMap::new(incarnation), None));
-        };
-        let (map, read_error) = self.scan_frames(&file, incarnation).await?;
+    async fn rebuild_map(
+        &self,
+        file: &D::File,
+        incarnation: u64,
+    ) -> DiskResult<(JournalMap, Option<DiskError>)> {
+        let (map, read_error) = self.scan_frames(file, incarnation).await?;
         self.env.stats().backlog_maps_rebuilt += 1;
         if read_error.is_none() && self.state.borrow().is_covered(incarnation) {
             self.save_map(incarnation, &map).await;

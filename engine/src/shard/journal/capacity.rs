@@ -134,7 +134,10 @@ impl<D: Disk> Journal<D> {
         for lane in Lane::ALL {
             let state = &mut *self.state_mut(lane);
             state.ring.trim(covered.sequence(lane));
-            state.files.retain(|number, _| state.ring.retained(*number).is_none());
+            // A failed file stays open, because it may have been deleted.
+            for file in state.ring.retained_files() {
+                state.files.remove(&file.number);
+            }
             state.starved = false;
         }
         self.wake_lane_changes();

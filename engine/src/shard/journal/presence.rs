@@ -15,7 +15,7 @@ impl<D: Disk> Journal<D> {
         self.state(Lane::Durable).ring.retained_files().collect()
     }
 
-    /// The handle of a file that this process has written. It stays readable after the file is deleted.
+    /// The handle of a file, if the journal has it open. It stays readable after the file is deleted.
     pub(in crate::shard) fn open_handle(&self, number: u32) -> Option<D::File> {
         self.state(Lane::of_file(number)).files.get(&number).cloned()
     }
