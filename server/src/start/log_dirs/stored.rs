@@ -55,9 +55,9 @@ impl StoredDirs {
     }
 
     /// Compares the start counters as a start does. Returns each stale path with its cause and remedies.
-    /// `metadata_index` is that of the last entry in the metadata log, if the log is to be checked too.
+    /// `metadata_index` is that of the last entry in the metadata log.
     #[must_use]
-    pub fn stale(&self, metadata_index: Option<u64>) -> Vec<(PathBuf, String)> {
+    pub fn stale(&self, metadata_index: u64) -> Vec<(PathBuf, String)> {
         let Ok(own) = node_file::replica_key(&self.metadata) else { return Vec::new() };
         let mut dirs = vec![(own.directory, &self.metadata)];
         dirs.extend(self.all[1..].iter().filter_map(|(path, id)| Some(((*id)?, path))));
@@ -65,10 +65,14 @@ impl StoredDirs {
         let counters = StartCounters::read(&disks).now_or_never().expect("a read-only disk never waits");
         let paths: Vec<&str> = dirs.iter().map(|(_, path)| path.to_str().unwrap_or("DIR")).collect();
         let describe = |stale: StaleStorage| {
-            let at = if let StaleStorage::DataDirectory(at) = stale { at } else { 0 };
-            (dirs[at].1.clone(), stale.describe(&paths))
+            let path = match stale {
+                StaleStorage::DataDirectory(at) => dirs[at].1.clone(),
+                StaleStorage::MetadataDirectory(_) => self.metadata.clone(),
+                StaleStorage::MetadataLog { .. } => self.metadata.join("meta"),
+            };
+            (path, stale.describe(&paths))
         };
-        let log = metadata_index.and_then(|end| counters.stale_metadata(end));
+        let log = counters.stale_metadata(metadata_index);
         counters.stale_directories().chain(log).map(describe).collect()
     }
 }

@@ -17,6 +17,7 @@ use engine::shard::{
     check_directory, read_extent_blocks,
 };
 use futures_util::FutureExt;
+use server::StoredDirs;
 use store::ReadOnlyDisk;
 
 use super::Report;
@@ -47,7 +48,12 @@ pub(super) fn verify_data_dirs<W: Write>(
     report: &mut Report,
     out: &mut LinePrinter<W>,
 ) -> anyhow::Result<()> {
-    for (root, hosted) in assignments(list, report, out)? {
+    let dirs = data_dirs(list)?;
+    let image = image(&dirs.metadata, report, out)?;
+    for (path, what) in dirs.stale(image.position().index) {
+        report.damage(out, &path.display().to_string(), None, &what)?;
+    }
+    for (root, hosted) in assignments(&dirs, &image)? {
         verify_data_dir(&root, &hosted, report, out)?;
     }
     Ok(())
@@ -57,7 +63,12 @@ pub(super) fn verify_data_dirs<W: Write>(
 /// `verify`, it reads no segment.
 pub(crate) fn missing_files(list: &Path) -> anyhow::Result<Vec<String>> {
     let (mut all, mut out) = (Vec::new(), LinePrinter::new(std::io::sink(), false));
-    for (root, hosted) in assignments(list, &mut Report::default(), &mut out)? {
+    let dirs = data_dirs(list)?;
+    let image = image(&dirs.metadata, &mut Report::default(), &mut out)?;
+    for (path, _) in dirs.stale(image.position().index) {
+        all.push(format!("{} is older than the broker's other files", path.display()));
+    }
+    for (root, hosted) in assignments(&dirs, &image)? {
         all.extend(discrepancies(&root, &hosted)?.iter().map(|found| format!("{}/{found}", root.display())));
     }
     Ok(all)
@@ -68,16 +79,7 @@ fn discrepancies(root: &Path, hosted: &BTreeSet<PartitionKey>) -> Result<Vec<Dis
 }
 
 /// Each directory, with the partitions that the metadata assigns to it.
-fn assignments<W: Write>(
-    list: &Path,
-    report: &mut Report,
-    out: &mut LinePrinter<W>,
-) -> anyhow::Result<Vec<(PathBuf, BTreeSet<PartitionKey>)>> {
-    let dirs = data_dirs(list)?;
-    let image = image(&dirs.metadata, report, out)?;
-    for (path, what) in dirs.stale(Some(image.position().index)) {
-        report.damage(out, &path.display().to_string(), None, &what)?;
-    }
+fn assignments(dirs: &StoredDirs, image: &Image) -> anyhow::Result<Vec<(PathBuf, BTreeSet<PartitionKey>)>> {
     let intents = MoveIntent::list(&ReadOnlyDisk::new(&dirs.metadata)).now_or_never();
     let intents = intents.expect("a disk that only reads never waits")?;
     let mut all = Vec::new();
