@@ -17,7 +17,7 @@ use store::runtime::{IoUringUnavailable, RingKind, probe_io_uring};
 
 use super::exit;
 use super::output::{OutputArgs, print_json};
-use super::table::{folded, table, terminal_columns};
+use super::table::{folded, painted_table, terminal_columns};
 
 /// `ringlog doctor`
 #[derive(Args, Clone, Debug)]
@@ -134,7 +134,8 @@ fn text(findings: &[Finding]) -> String {
         ]
     };
     let rows: Vec<Vec<String>> = findings.iter().map(row).collect();
-    let mut out = table(&["CONDITION", "REQUIRED", "CURRENT", "SEVERITY", "PASSED"], &rows);
+    let mut out =
+        painted_table(terminal_columns(), &["CONDITION", "REQUIRED", "CURRENT", "SEVERITY", "PASSED"], &rows);
     for failed in findings.iter().filter(|f| !f.passed && !f.fix.is_empty()) {
         let fix = format!("{}: {}", failed.condition, failed.fix);
         out.push_str(&format!("\n{}", folded(&fix, " ", terminal_columns())));
