@@ -86,9 +86,8 @@ pub fn returned_replica_records(
         let returned = old.absent.iter().find(|replica| has_returned(key, replica))?;
         let node = returned.last_run.node;
         let isr = old.isr.iter().copied().filter(|other| *other != node).chain([node]).collect();
-        // Replicated partitions get their leader from an election, which compares the logs.
-        let leads = old.replicas == [node] && image.is_replica_online(node, old);
-        let mut state = next_state(old, isr, leads.then_some(node));
+        // An election follows, which checks that the replica can report its log.
+        let mut state = next_state(old, isr, None);
         state.forget_absent(node);
         if !returned.was_eligible || may_lack(key) {
             demote(image, &mut state, node);

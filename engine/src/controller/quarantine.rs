@@ -16,14 +16,16 @@ pub fn withhold_leadership(
     registration: &BrokerRegistration,
     is_incomplete: impl Fn(PartitionKey) -> bool,
 ) {
-    let (node, had_records) = (registration.node, !records.is_empty());
+    let (node, count) = (registration.node, records.len());
     records.retain(|record| {
         !matches!(record, MetadataRecord::PartitionChanged { key, state }
             if state.leader == Some(node) && is_incomplete(*key))
     });
     // A whole batch was withheld. Ordinary elections give the remaining partitions their leader.
-    if had_records && records.is_empty() {
-        records.push(MetadataRecord::BrokerSession { node, session: registration.session });
+    if count > PARTITIONS_AT_ONCE
+        && let [MetadataRecord::BrokerSession { session, .. }] = &mut records[..]
+    {
+        *session = registration.session;
     }
 }
 

@@ -341,7 +341,7 @@ mod tests {
         // Simulate a newer release that no longer supports any of our versions.
         let tamper: fn(usize, &mut Vec<u8>) = |nth, frame| {
             if nth == 1 {
-                frame[2 + PROOF_BYTES..][..2].copy_from_slice(&[8, 9]);
+                frame[2 + PROOF_BYTES..][..2].copy_from_slice(&[u8::MAX - 1, u8::MAX]);
             }
         };
         Scenario { tamper, ..scenario() }

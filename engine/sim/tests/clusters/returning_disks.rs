@@ -1,7 +1,9 @@
 //! A broker starts on an empty or outdated directory. Then the right one returns, or the operator accepts the loss.
 
 use engine::base::{CoreId, NodeId, PartitionKey};
-use engine::controller::{BrokerRegistration, PARTITIONS_PER_TOPIC_MAX, register_records};
+use engine::controller::{
+    BrokerRegistration, PARTITIONS_PER_TOPIC_MAX, register_records, withhold_leadership,
+};
 use engine::metadata::{BrokerSession, MetadataRecord, PartitionState};
 use sim::Net;
 use uuid::Uuid;
@@ -116,14 +118,14 @@ fn a_registration_ends_although_its_unreplicated_partitions_fill_a_batch() {
         address: Net::address(0),
         unclean: false,
     };
-    // Two batches fence the previous incarnation, and two register the new one.
-    for _ in 0..4 {
-        for record in register_records(&image, &registration, |_| false, |_| true) {
-            image.apply(&record).expect("a valid record");
+    for (lack_files, leads) in [(false, PARTITIONS_PER_TOPIC_MAX), (true, 0)] {
+        let mut image = image.clone();
+        // Two batches fence the previous incarnation, and two register the new one.
+        for _ in 0..4 {
+            let mut records = register_records(&image, &registration, |_| false, |_| true);
+            withhold_leadership(&mut records, &registration, |_| lack_files);
+            records.iter().for_each(|record| image.apply(record).expect("a valid record"));
         }
+        assert_eq!((image.session(node), image.led_by(node)), (Some(&registration.session), leads));
     }
-    assert_eq!(
-        (image.session(node), image.led_by(node)),
-        (Some(&registration.session), PARTITIONS_PER_TOPIC_MAX)
-    );
 }
