@@ -30,6 +30,13 @@ pub struct LogReport {
 }
 
 impl LogReport {
+    /// The report of a replica that lacks files. It ends below its own high watermark, so no release elects it.
+    #[must_use]
+    pub fn incomplete(leader_epoch: LeaderEpoch, high_watermark: Offset) -> LogReport {
+        let (last_epoch, high_watermark) = (LeaderEpoch(-1), high_watermark.max(Offset(1)));
+        LogReport { leader_epoch, last_epoch, log_end: Offset::ZERO, high_watermark, is_writable: false }
+    }
+
     fn position(&self) -> (LeaderEpoch, Offset) {
         (self.last_epoch, self.log_end)
     }
@@ -135,6 +142,13 @@ pub fn elect_longest_log(
 
     complete.sort_by_key(|(node, _)| is_in_maintenance(image, *node));
     let (leader, log) = choose(&known, &complete, trusted > 0)?;
+    // Missing files may return, so they are no reason to fall back to an out-of-sync replica.
+    let lacks_files = |log: &LogReport| *log == LogReport::incomplete(log.leader_epoch, log.high_watermark);
+    if short.iter().any(|(_, log)| lacks_files(log))
+        && !complete.iter().any(|(node, _)| is_candidate(&known, *node))
+    {
+        return None;
+    }
     // The others rejoin the ISR once the leader has checked their logs.
     let in_sync = complete.iter().filter(|(node, other)| {
         *node == leader || known.isr.contains(node) && other.is_writable && other.position() == log.position()

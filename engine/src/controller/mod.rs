@@ -87,7 +87,7 @@ pub use membership::{
 };
 pub use move_to_core::move_to_core;
 pub use names::{TOPIC_NAME_BYTES_MAX, check_topic_name};
-pub use quarantine::{quarantine_records, withhold_leadership};
+pub use quarantine::{decline_leadership, quarantine_records, withhold_leadership};
 pub use reassign::{ReassignPartition, complete_reassignments, raise_replication, reassign};
 pub use rebuild::ReplicaRebuild;
 pub use start::{BrokerStart, start_records};

@@ -4,7 +4,7 @@
 //! segments whose records exist nowhere else. With no candidate left, neither happens until an unclean election accepts
 //! the loss.
 
-use super::eligible::exclude;
+use super::eligible::{demote, exclude};
 use super::membership::{BrokerRegistration, PARTITIONS_AT_ONCE, next_state};
 use crate::base::{NodeId, PartitionKey};
 use crate::metadata::{Image, MetadataRecord};
@@ -25,6 +25,18 @@ pub fn withhold_leadership(
     if had_records && records.is_empty() {
         records.push(MetadataRecord::BrokerSession { node, session: registration.session });
     }
+}
+
+/// Makes partitions leaderless again after a forced election chose the replica on `node`, which lacks files.
+#[must_use]
+pub fn decline_leadership(image: &Image, node: NodeId, incomplete: &[PartitionKey]) -> Vec<MetadataRecord> {
+    let declined = incomplete.iter().filter_map(|&key| {
+        let old = image.partition(key).filter(|old| old.leader == Some(node))?;
+        let mut state = next_state(old, old.isr.clone(), None);
+        demote(image, &mut state, node);
+        Some(MetadataRecord::PartitionChanged { key, state })
+    });
+    declined.take(PARTITIONS_AT_ONCE).collect()
 }
 
 /// The next changes that `node` must make before it registers; none once all are made.

@@ -1,12 +1,17 @@
 //! A quarantined replica that no other broker can complete stays offline until an unclean election accepts the loss.
+//! A replica that lacks files stays offline until they are restored or salvaged.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::catalog::Catalog;
 use super::core::Core;
+use super::quorum::change_log::ChangeCause;
 use crate::base::PartitionKey;
+use crate::controller::decline_leadership;
 use crate::io::Runtime;
 use crate::metadata::BrokerSession;
+use crate::shard::DISCREPANCY_REMEDY;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -17,12 +22,30 @@ impl<R: Runtime> Core<R> {
         // Until this broker has registered, the metadata may show an election that preceded the loss.
         self.context.until_registered(&session).await;
         keys.iter().for_each(|&key| self.log_if_offline(key));
-        while !keys.is_empty() {
+        let mut incomplete: Vec<_> =
+            self.node.incomplete_at_start.get().into_iter().flatten().copied().collect();
+        while !keys.is_empty() || !incomplete.is_empty() {
             for &key in &keys {
                 self.resume_if_elected(key).await;
             }
+            incomplete.retain(|&key| self.shard.replica_log().is_incomplete(key));
+            self.decline_elections(&incomplete).await;
             self.runtime.sleep(POLL_INTERVAL).await;
             keys.retain(|&key| self.shard.replica_log().is_quarantined(key));
+        }
+    }
+
+    /// Keeps the metadata from naming a leader that serves nothing.
+    async fn decline_elections(self: &Rc<Self>, incomplete: &[PartitionKey]) {
+        let (node, mut keys) = (self.node.id, incomplete.to_vec());
+        keys.retain(|&key| !self.shard.replica_log().is_quarantined(key));
+        if decline_leadership(self.catalog().image(), node, &keys).is_empty() {
+            return;
+        }
+        let decide = move |catalog: &Catalog| (decline_leadership(catalog.image(), node, &keys), ());
+        // The next poll retries a failed change.
+        if self.metadata.change_metadata_confirmed(ChangeCause::DataLoss(node), decide).await.is_ok() {
+            tracing::error!("declined to lead partitions whose files are missing: {DISCREPANCY_REMEDY}");
         }
     }
 

@@ -140,7 +140,7 @@ impl<R: Runtime> ReplicaRepair<R> {
         epoch: LeaderEpoch,
         corrupt_offset: Offset,
     ) {
-        let high_watermark = self.shard.replica_log().committed_end(key);
+        let high_watermark = self.shard.replica_log().required_end(key);
         let request = VerifyLogRequest { key, epoch, corrupt_offset, high_watermark };
         self.send_verification_message(peer, &RpcMessage::VerifyLog(request));
     }

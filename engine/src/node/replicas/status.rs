@@ -50,10 +50,20 @@ impl<R: Runtime> ReplicaManager<R> {
         counts
     }
 
+    /// A replica that lacks files must not win an election. It responds only where the other candidates would otherwise
+    /// wait for it indefinitely.
+    fn report_incomplete_log(&self, key: PartitionKey) -> Option<LogReport> {
+        let catalog = self.context.catalog();
+        let state = catalog.image().partition(key).filter(|state| state.eligible().next().is_none())?;
+        let is_awaited =
+            state.last_known_elr.len() > 1 && state.last_known_elr.contains(&self.context.node.id);
+        let epoch = self.shard.table().leader_epoch(key)?;
+        is_awaited.then(|| LogReport::incomplete(epoch, self.shard.replica_log().required_end(key)))
+    }
+
     pub(in crate::node) fn report_log(&self, key: PartitionKey) -> Option<LogReport> {
-        // The log end of an incomplete replica would win elections for records that it cannot serve.
         if self.shard.replica_log().is_incomplete(key) {
-            return None;
+            return self.report_incomplete_log(key);
         }
         let ends = self.shard.replica_log().replica_offsets(key).filter(|_| !self.is_retiring(key))?;
         Some(LogReport {

@@ -149,6 +149,14 @@ impl<D: Disk> ReplicaLog<D> {
         self.table.borrow().by_key(key).is_some_and(|partition| partition.incomplete)
     }
 
+    /// The offset that another log must reach to replace this one. On a relaxed topic, every log may have lost committed
+    /// records, and an incomplete replica cannot supply them.
+    pub(crate) fn required_end(&self, key: PartitionKey) -> Offset {
+        let accepts_loss =
+            self.table.borrow().by_key(key).is_some_and(|p| p.incomplete && p.settings.is_relaxed());
+        if accepts_loss { Offset::ZERO } else { self.committed_end(key) }
+    }
+
     /// The partitions that recovery quarantined and that wait for a leader.
     pub(crate) fn quarantined_followers(&self) -> Vec<PartitionKey> {
         let table = self.table.borrow();

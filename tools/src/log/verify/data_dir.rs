@@ -86,7 +86,9 @@ fn assignments(dirs: &StoredDirs, image: &Image) -> anyhow::Result<Vec<(PathBuf,
     for (root, id) in &dirs.all {
         let partitions = image.topics().flat_map(|topic| topic.keyed());
         let hosted = partitions.filter(|(_, state)| {
-            dirs.node.is_none_or(|node| Some(state.directory_on(node, &intents)) == *id)
+            dirs.node.is_none_or(|node| {
+                state.replicas.contains(&node) && Some(state.directory_on(node, &intents)) == *id
+            })
         });
         all.push((root.clone(), hosted.map(|(key, _)| key).collect()));
     }

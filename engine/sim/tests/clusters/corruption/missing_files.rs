@@ -4,9 +4,11 @@ use engine::base::{Site, decide};
 use engine::io::{Disk, FileName};
 use engine::journal::file_name;
 use engine::shard::Checkpoint;
+use wire::create_topics::{Topic, TopicConfig};
+use wire::{ErrorCode, elect_leaders};
 
 use super::fixture::{TOPIC, await_isr, cluster, eventually, read_replica, replica, stop, write};
-use crate::cluster::{BROKERS, Cluster, WHOLE, id};
+use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 
 fn with_records(replication_factor: i16) -> Cluster {
     let cluster = cluster(replication_factor, "delete");
@@ -63,6 +65,41 @@ fn a_partition_without_a_complete_replica_waits_for_its_files() {
         assert_eq!(write(&cluster, "key", None), 3);
         hosts.iter().for_each(|&machine| assert_complete(&cluster, machine, 3));
     }
+}
+
+#[test]
+fn a_forced_election_does_not_hide_missing_files() {
+    let mut cluster = with_records(1);
+    let victim = cluster.leader(TOPIC).unwrap();
+    stop(&mut cluster, victim);
+    cluster.universe.machine(victim).remove_file("topics");
+    cluster.start_all();
+    cluster.ask(victim, async |connection| {
+        let topic_partitions = Some(vec![elect_leaders::Topic { topic: TOPIC, partitions: vec![0] }]);
+        let request = elect_leaders::Request { election_type: 1, topic_partitions, ..Default::default() };
+        connection.call(2, &request).await.unwrap();
+    });
+    cluster.universe.pass(SETTLED);
+    assert_eq!(cluster.leaders(victim, TOPIC).0, [-1]);
+}
+
+/// After an outage, the election for a relaxed topic needs a report from every replica.
+#[test]
+fn missing_files_do_not_block_the_election_of_an_intact_replica() {
+    let mut cluster = Cluster::start(1);
+    let configs = vec![TopicConfig { name: "flush.messages", value: Some("1000") }];
+    let topic =
+        Topic { name: TOPIC, num_partitions: 1, replication_factor: 3, configs, ..Default::default() };
+    assert_eq!(cluster.create_as(0, topic), ErrorCode::None);
+    write(&cluster, "key", None);
+    let core = replica(&cluster, 0, TOPIC).0;
+    cluster.universe.run_until(0, async move { core.shard.checkpointer().checkpoint_both().await.unwrap() });
+    (0..BROKERS).for_each(|machine| cluster.kill(machine));
+    cluster.universe.machine(0).remove_file("topics");
+    cluster.start_all();
+    await_isr(&cluster, BROKERS);
+    assert_eq!(write(&cluster, "key", None), 1);
+    assert_complete(&cluster, 0, 1);
 }
 
 /// Kills the leader while offsets 0 to 3 are in its backlog. Returns its machine and the retained journal file.
