@@ -23,6 +23,13 @@ use crate::journal::{
 };
 use crate::shard::health::causes::OfflineCause;
 
+/// A clean shutdown resets the relaxed lane. Its numbering restarts from the `durable` incarnation, which every start
+/// raises, so that a file restored from an earlier run is recognized as stale. Each step leaves room for 65,536 files.
+fn first_relaxed_incarnation(durable: u64) -> u64 {
+    let base = Lane::Relaxed.incarnation_base();
+    base + (durable << 16) % base
+}
+
 impl<D: Disk> Journal<D> {
     /// Starts a journal file at frame sequence `first`. The header is durable on return.
     pub(super) async fn begin_journal(&self, file: JournalFile, first: u64) -> DiskResult<D::File> {
@@ -72,7 +79,11 @@ impl<D: Disk> Journal<D> {
 
     async fn new_header(&self, file: JournalFile, first: u64) -> DiskResult<(D::File, D::Chunk)> {
         let header = {
+            let durable = self.incarnation(Lane::Durable);
             let journal = &mut *self.state_mut(file.lane());
+            if file.lane() == Lane::Relaxed && journal.incarnation <= Lane::Relaxed.incarnation_base() {
+                journal.incarnation = first_relaxed_incarnation(durable);
+            }
             journal.incarnation = next_incarnation(journal.incarnation, self.env.core.0);
             journal.deferred_header = None;
             journal.starved = false;
