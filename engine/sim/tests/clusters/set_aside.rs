@@ -118,11 +118,16 @@ fn records_lost_in_an_unclean_election_are_kept_until_their_topic_is_deleted() {
 fn records_above_the_stored_high_watermark_are_kept_after_a_doubtful_election() {
     let mut cluster = Cluster::start(2);
     create(&cluster, TOPIC, &[0, 1], &[]);
-    assert_eq!(["old", "new"].map(|value| cluster.produce(TOPIC, value)), [Some(0), Some(1)]);
-    (0..2).for_each(|machine| cluster.kill(machine));
+    assert_eq!(cluster.produce(TOPIC, "old"), Some(0));
+    // The high watermark is stored at most once a second, so the next record stays above it.
+    cluster.universe.pass(SETTLED / 16);
+    assert_eq!(cluster.produce(TOPIC, "new"), Some(1));
+    cluster.kill(1);
+    cluster.universe.pass(SETTLED);
+    cluster.kill(0);
     lose_journal_tail(&cluster, 0);
     (0..2).for_each(|machine| start_and_settle(&mut cluster, machine));
-    assert_eq!(cluster.in_sync(TOPIC), 2);
+    assert_eq!((cluster.in_sync(TOPIC), cluster.consume(TOPIC).len()), (2, 1));
     assert_eq!(set_aside(&cluster, 1), ["new"]);
 }
 

@@ -45,6 +45,8 @@ impl<D: Disk> SetAside<D> {
                 self.recycler.delete_file(&file.name, file.len).await?;
             }
         }
-        self.env.disk.remove(entry).await
+        self.env.disk.remove(entry).await?;
+        // After a restart, the deletion of the topic could no longer be confirmed.
+        self.env.disk.sync_dir(&FileName::new(SET_ASIDE_DIR)).await
     }
 }
