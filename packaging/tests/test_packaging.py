@@ -164,7 +164,12 @@ class Compose(Case):
         project = ComposeProject(self.engine, PACKAGING / "compose/compose.yaml")
         first, second = (project.create(f"broker{n}") for n in (1, 2))
         for broker in (first, second):
-            broker.env |= {"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@broker1:9192", "KAFKA_CLIENT_USERS": "alice,bob", "KAFKA_CLIENT_PASSWORDS": "a,b"}
+            broker.env |= {
+                "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@broker1:9192",
+                "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "INTERNAL:PLAINTEXT,HOST:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+                "KAFKA_CLIENT_USERS": "alice,bob",
+                "KAFKA_CLIENT_PASSWORDS": "a,b",
+            }
         first.start(*ENTRYPOINT).wait_until_healthy()
         first.run("ringlog", "user", "delete", "alice", "-y")
         users = second.start(*ENTRYPOINT).wait_until_healthy().run("ringlog", "user", "list").stdout
