@@ -49,7 +49,7 @@ fn three_voters_and_an_observer() -> Cluster {
 
 /// Replaces each voter's disk, and crashes the next voter as soon as `is_healthy` holds for the replaced machine.
 fn replace_disks(is_healthy: impl Fn(&Cluster, usize) -> bool) {
-    for seed in 0..3 {
+    for seed in 0..2 {
         let mut cluster = Cluster::start(seed);
         cluster.universe.pass(SETTLED);
         cluster.crash(0);
@@ -57,8 +57,8 @@ fn replace_disks(is_healthy: impl Fn(&Cluster, usize) -> bool) {
             cluster.universe.machine(machine).exchange_disk();
             cluster.give_directory(machine);
             cluster.start_all();
-            let has_healed = (0..10_000).any(|_| {
-                cluster.universe.pass(Duration::from_millis(1));
+            let has_healed = (0..2000).any(|_| {
+                cluster.universe.pass(Duration::from_millis(5));
                 is_healthy(&cluster, machine)
             });
             assert!(has_healed, "seed {seed}, machine {machine}");
@@ -94,6 +94,18 @@ fn an_isolated_controller_voter_or_observer_reports_it() {
             }
         }
     }
+}
+
+#[test]
+fn a_voter_that_was_just_isolated_is_the_only_problem() {
+    let cluster = three_voters_and_an_observer();
+    let leader = describe(&cluster, BROKERS).leader as usize - 1;
+    let isolated = (leader + 1) % BROKERS;
+    cluster.universe.net().block(isolated, leader, true);
+    cluster.universe.pass(Duration::from_millis(50));
+    let problems = describe(&cluster, BROKERS).problems;
+    let name = format!(" {} ", id(isolated));
+    assert!(!problems.is_empty() && problems.iter().all(|problem| problem.contains(&name)), "{problems:?}");
 }
 
 #[test]

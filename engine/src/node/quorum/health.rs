@@ -8,17 +8,19 @@ use crate::io::Runtime;
 use crate::metadata::{Image, VoterSet};
 use crate::node::peers::quorum_description::QuorumDescription;
 
-/// Voters respond to ten heartbeats per second, so this tolerates a slow flush but not a stuck voter.
-const VOTER_LAG_MS_MAX: i64 = 3000;
+/// How long a check waits for the voters to respond, and for this broker to apply the committed metadata.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a health check waits for this broker to apply the metadata that the active controller has committed.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Half of the Raft heartbeat interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A reason not to stop another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(in crate::node) enum QuorumProblem {
     #[error("broker {} has stale metadata: see its log, or ask another broker", .0.0)]
     StaleMetadata(NodeId),
+    #[error("the active controller {} resigned or stopped responding: check again", .0.0)]
+    ControllerLost(NodeId),
     #[error("the voter set is changing: wait for the change to complete")]
     VotersChanging,
     #[error("node {} is disconnected from the active controller, or its disk has failed: see its log", .0.0)]
@@ -30,31 +32,53 @@ pub(in crate::node) enum QuorumProblem {
 }
 
 impl<R: Runtime> MetadataQuorum<R> {
-    /// Checks the description that `leader` gave. It first waits for the metadata that was committed by then, so that the
-    /// client's next Metadata request cannot show a replica in an ISR that it has already left.
+    /// Checks the quorum, starting from the description that `leader` has just given. Each voter must respond after that,
+    /// because one that was isolated a moment ago still looks connected.
+    ///
+    /// It also waits for the committed metadata, so that the client's next Metadata request cannot show a replica in an
+    /// ISR that it has already left.
     pub(in crate::node) async fn check_health(
         &self,
         leader: NodeId,
-        quorum: &QuorumDescription,
+        mut quorum: QuorumDescription,
+        is_available: impl Fn(NodeId) -> bool,
     ) -> Vec<QuorumProblem> {
-        let deadline = self.context.monotonic().after(APPLY_TIMEOUT);
-        if !self.context.node.read_only && !self.wait_for_metadata_index(quorum.committed, deadline).await {
-            return vec![QuorumProblem::StaleMetadata(self.context.node.id)];
+        let deadline = self.context.monotonic().after(CHECK_TIMEOUT);
+        let started_ms = quorum.times_of(leader).map(|times| times.caught_up_ms);
+        loop {
+            if !self.context.node.read_only && !self.wait_for_metadata_index(quorum.committed, deadline).await
+            {
+                return vec![QuorumProblem::StaleMetadata(self.context.node.id)];
+            }
+            let catalog = self.context.catalog();
+            let problems = find_problems(catalog.image(), leader, &quorum, started_ms);
+            let may_respond = problems.iter().any(|problem| matches!(problem, QuorumProblem::VoterLags(node) if catalog.image().is_live(*node) && !problems.contains(&QuorumProblem::Unavailable(*node))));
+            if !may_respond || self.context.monotonic() >= deadline {
+                return problems;
+            }
+            self.context.runtime.sleep(POLL_INTERVAL).await;
+            match self.describe_quorum(&is_available).await {
+                Some((current, next)) if current == leader => quorum = next,
+                _ => return vec![QuorumProblem::ControllerLost(leader)],
+            }
         }
-        find_problems(self.context.catalog().image(), leader, quorum)
     }
 }
 
-fn find_problems(image: &Image, leader: NodeId, quorum: &QuorumDescription) -> Vec<QuorumProblem> {
+fn find_problems(
+    image: &Image,
+    leader: NodeId,
+    quorum: &QuorumDescription,
+    started_ms: Option<i64>,
+) -> Vec<QuorumProblem> {
     let unavailable = quorum.contact.iter().flat_map(|contact| &contact.unavailable);
     let mut problems: Vec<_> = unavailable.copied().map(QuorumProblem::Unavailable).collect();
     if image.voters().is_some_and(VoterSet::is_joint) {
         problems.push(QuorumProblem::VotersChanging);
     }
-    let caught_up_ms = |node| quorum.times_of(node).map(|times| times.caught_up_ms).filter(|ms| *ms >= 0);
     for (voter, end) in quorum.voters.iter().filter(|(voter, _)| voter.node != leader) {
-        let is_caught_up = match caught_up_ms(leader) {
-            Some(now_ms) => caught_up_ms(voter.node).is_some_and(|ms| now_ms - ms <= VOTER_LAG_MS_MAX),
+        let is_caught_up = match started_ms {
+            Some(ms) => quorum.times_of(voter.node).is_some_and(|times| times.caught_up_ms > ms),
             // The active controller runs a release that reports no times.
             None => *end >= quorum.committed,
         };

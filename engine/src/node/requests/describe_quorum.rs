@@ -28,9 +28,12 @@ pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), Re
     }
     let checks_health = request.ringlog_check_health;
     let query = move |core: Rc<Core<R>>| async move {
-        let quorum = core.quorum().describe_quorum(|node| core.liveness().is_broker_available(node)).await;
+        let is_available = |node: NodeId| core.liveness().is_broker_available(node);
+        let quorum = core.quorum().describe_quorum(is_available).await;
         let problems = match &quorum {
-            Some((leader, quorum)) if checks_health => core.quorum().check_health(*leader, quorum).await,
+            Some((leader, quorum)) if checks_health => {
+                core.quorum().check_health(*leader, quorum.clone(), is_available).await
+            }
             _ => Vec::new(),
         };
         (quorum, problems)
