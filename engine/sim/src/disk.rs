@@ -460,6 +460,13 @@ impl Disk for SimDisk {
         Ok(self.storage(|s| s.list(dir)))
     }
 
+    async fn lengths(&self, files: Vec<FileName>) -> DiskResult<Vec<Option<u64>>> {
+        let Some(first) = files.first() else { return Ok(Vec::new()) };
+        self.operate(DiskOp::List, first).await?;
+        let length = |name| Some(self.storage(|s| s.file(name)).ok()??.borrow().len() as u64);
+        Ok(files.iter().map(length).collect())
+    }
+
     async fn replace(&self, name: &FileName, bytes: Vec<u8>) -> DiskResult<()> {
         let step = self.persist(DiskOp::Replace, name, 0, bytes.len()).await;
         self.operate(DiskOp::Replace, name).await?;
@@ -543,7 +550,7 @@ impl SimDisk {
         let bytes = chunk.memory();
         let place = self.world().place_write(&file.name, file.inode.borrow().len(), at, bytes.len());
         if place != Some(at) {
-            file.inode.borrow_mut().missed(at, bytes.len());
+            file.inode.borrow_mut().lose_write(at, bytes.len());
         }
         if let Some(place) = place {
             let write = Write { at: place, bytes, astray: place != at };

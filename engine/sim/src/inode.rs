@@ -287,6 +287,12 @@ impl Inode {
         self.change(Change::Write(write));
     }
 
+    /// The device drops or misdirects a write. The file system does not notice, and still extends the file.
+    pub(crate) fn lose_write(&mut self, at: usize, bytes: usize) {
+        self.allocate(at, at + bytes);
+        self.missed(at, bytes);
+    }
+
     /// A write was lost, or went elsewhere: where it belongs stands what stood there.
     pub(crate) fn missed(&mut self, at: usize, bytes: usize) {
         self.damaged.extend(at / BLOCK..(at + bytes).div_ceil(BLOCK));

@@ -267,10 +267,10 @@ fn a_checkpoint_whose_flush_failed_is_durable_before_the_other_one_is_written_ov
         world
     };
     for (seed, stopped) in (0..160).zip([8, 7].into_iter().cycle()) {
-        // A start ends with the flush of its checkpoint.
+        // A start ends with the flush of its checkpoint, a directory sync, and five operations on the inventory.
         let (sound, world) = (killed(seed), killed(seed));
         assert_eq!(recovers(&sound), Some(true));
-        world.faults(|f| f.eio_at = [sound.counters().ops - 1].into());
+        world.faults(|f| f.eio_at = [sound.counters().ops - 6].into());
         assert_eq!(recovers(&world), Some(false), "seed {seed}");
         world.kill();
         world.cut_at(Some(CrashPoint { step: world.persist_steps() + stopped, side: StepSide::After }));

@@ -108,8 +108,8 @@ fn what_is_damaged_comes_back_from_a_second_copy_byte_for_byte() {
     for max_bytes in [1, 10_000, MIB] {
         let (world, copy) = (closed(), copy.clone());
         world.run(|inner| async move {
-            let sound = break_it(&inner).await;
             let shard = open(&inner).await;
+            let sound = break_it(&inner).await;
             let found = pass_to(&shard, LOG, MIB).await;
             assert!(found.fenced.len() >= 5 && found.read.len() < 160, "{found:?}");
             copy.repair(&shard, max_bytes).await.expect("put back");
@@ -131,9 +131,10 @@ fn a_stop_at_any_step_of_a_repair_leaves_what_can_be_repaired() {
     // The steps that a whole repair takes.
     let (world, other) = (closed(), copy.clone());
     let (from, to) = world.run(|inner| async move {
-        break_it(&inner).await;
         let shard = open(&inner).await;
+        break_it(&inner).await;
         pass_to(&shard, LOG, MIB).await;
+        shard.checkpointer().checkpoint_both().await.expect("the ranges are stored");
         let from = inner.persist_steps();
         other.repair(&shard, 30_000).await.expect("put back");
         (from, inner.persist_steps())
@@ -145,9 +146,10 @@ fn a_stop_at_any_step_of_a_repair_leaves_what_can_be_repaired() {
             let inner = world.clone();
             world.cut_at(Some(CrashPoint { step, side }));
             let stopped = world.run_until_cut(async move {
-                break_it(&inner).await;
                 let shard = open(&inner).await;
+                break_it(&inner).await;
                 pass_to(&shard, LOG, MIB).await;
+                shard.checkpointer().checkpoint_both().await.expect("the ranges are stored");
                 other.repair(&shard, 30_000).await.expect("put back");
             });
             assert!(stopped.is_none(), "step {step} {side:?}");
@@ -169,8 +171,8 @@ fn nothing_but_what_was_there_is_put_back() {
     let copy = Copy::new();
     let world = closed();
     world.run(|inner| async move {
-        break_it(&inner).await;
         let shard = open(&inner).await;
+        break_it(&inner).await;
         let found = pass_to(&shard, LOG, MIB).await;
         let before = ranges(&shard);
         let range = before[1];
