@@ -108,7 +108,8 @@ impl<R: Runtime> StartCounterWriter<R> {
     /// Writes on one of the directory's own cores, so that a hung disk blocks no other. Returns whether it succeeded.
     async fn write(&self, at: usize, counter: StartCounter) -> bool {
         let dirs = &self.context.node.log_dirs;
-        let Some(core) = dirs.cores(at).next().filter(|_| !self.timed_out.borrow().contains(&at)) else {
+        let is_usable = dirs[at].status.lost_reason().is_none() && !self.timed_out.borrow().contains(&at);
+        let Some(core) = dirs.cores(at).next().filter(|_| is_usable) else {
             return false;
         };
         let written = self

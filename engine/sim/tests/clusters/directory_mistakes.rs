@@ -65,7 +65,7 @@ impl Fixture {
     fn stop(&mut self) {
         let node = self.0.nodes[0].take().expect("the broker runs");
         self.0.universe.run_until(0, async move { node.stop().await }).expect("a clean shutdown");
-        self.0.kill(0);
+        self.0.crash(0);
     }
 
     fn disk(&self, number: usize) -> World {
