@@ -106,13 +106,16 @@ impl Place {
         fs::write(counter_file, counter).expect("the start counter is restored");
     }
 
-    fn assert_stray_is_set_aside(&self) {
+    /// Returns the directory of the stray's topic.
+    fn assert_stray_is_set_aside(&self) -> PathBuf {
+        const TOPIC_ID_LENGTH: usize = 36;
+        let has_record = |entry: &fs::DirEntry| {
+            let segment = fs::read(entry.path().join("00000000000000000000.log")).unwrap_or_default();
+            segment.windows(STRAY_VALUE.len()).any(|bytes| bytes == STRAY_VALUE)
+        };
         let entries = fs::read_dir(self.data().join("set-aside")).expect("set-aside data");
-        let mut segments =
-            entries.filter_map(|entry| fs::read(entry.ok()?.path().join("00000000000000000000.log")).ok());
-        let has_record =
-            |segment: Vec<u8>| segment.windows(STRAY_VALUE.len()).any(|bytes| bytes == STRAY_VALUE);
-        assert!(segments.any(has_record), "the stray partition's record is lost");
+        let name = entries.flatten().find(has_record).expect("the stray's record is set aside").file_name();
+        self.data().join("topics").join(&name.to_string_lossy()[..TOPIC_ID_LENGTH])
     }
 
     /// Starts a broker that dies at a step.
@@ -298,6 +301,10 @@ fn run(case: &Case, killed: &Killed, full: &LazyLock<Killed>) -> (Place, History
 fn check(place: &Place, mut history: History, phase: Phase) {
     let process = place.start();
     let seen = history.check(&process);
+    if phase == Phase::Stray {
+        // The topic was not deleted, so the broker keeps its directory.
+        fs::remove_dir(place.assert_stray_is_set_aside()).expect("the stray topic's directory is empty");
+    }
     // A snapshot of the metadata ends the file that tells of deletions.
     if phase != Phase::Full {
         leaves_no_deleted_topics(place, &process);
@@ -307,9 +314,6 @@ fn check(place: &Place, mut history: History, phase: Phase) {
     let again = Seen::of(&process);
     assert_eq!(seen.differs(&again), Vec::<String>::new(), "a second start found something else");
     process.stop();
-    if phase == Phase::Stray {
-        place.assert_stray_is_set_aside();
-    }
     let mut verify = Command::new(env!("CARGO_BIN_EXE_ringlog"));
     let done = verify.args(["log", "verify"]).arg(place.data()).output().expect("the binary runs");
     assert!(done.status.success(), "ringlog log verify: {}", String::from_utf8_lossy(&done.stdout));
