@@ -289,6 +289,8 @@ fn a_compacted_log_is_read_by_either_checkpoint() {
         world.run(|inner| async move {
             let shard = compacting(&inner).await;
             while shard.stats().compactions == 0 {
+                // The cleaner may have looked before the first segment was closed.
+                shard.tick(inner.now());
                 inner.sleep(Duration::from_millis(10)).await;
             }
         });

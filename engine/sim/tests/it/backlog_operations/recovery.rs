@@ -45,7 +45,7 @@ async fn scrub_and_repair(world: &World, shard: &Shard<SimDisk>) -> usize {
 }
 
 #[test]
-fn recovery_does_not_read_retained_files() {
+fn recovery_does_not_need_to_read_retained_files() {
     let world = with_backlog(0, 1);
     let file = FileName::new(oldest_retained(&world));
     world.faults(|faults| drop(faults.bad_blocks.insert(file, (0..64).collect())));
