@@ -87,6 +87,15 @@ impl World {
         storage.seen_files().map(|(name, _)| name).filter(|name| pick(name)).map(str::to_owned).collect()
     }
 
+    /// The files that `pick` accepts, as a process reads them. [`World::files`] omits even durable name changes while an
+    /// earlier one is not durable.
+    #[must_use]
+    pub fn visible_files(&self, pick: impl Fn(&str) -> bool) -> Vec<(String, Vec<u8>)> {
+        let storage = self.volume.storage.borrow();
+        let picked = storage.seen_files().filter(|(name, _)| pick(name));
+        picked.map(|(name, inode)| (name.to_owned(), inode.borrow().as_seen())).collect()
+    }
+
     /// Edits a file in place and durably. A running broker sees the change through its open handles.
     ///
     /// # Panics

@@ -16,7 +16,7 @@ const TOPIC: &str = "orders";
 fn set_aside(cluster: &Cluster, machine: usize) -> Vec<String> {
     let mut values = Vec::new();
     let is_segment = |name: &str| name.starts_with("set-aside/") && name.ends_with(".log");
-    for (name, bytes) in cluster.universe.machine(machine).files(is_segment) {
+    for (name, bytes) in cluster.universe.machine(machine).visible_files(is_segment) {
         let mut rest = &bytes[..];
         while !rest.is_empty() {
             let header = BatchHeader::peek(rest).expect("a batch header");
