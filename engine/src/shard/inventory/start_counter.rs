@@ -89,9 +89,9 @@ impl StaleStorage {
             ),
         };
         format!(
-            "{cause}. Put the current {stale} back, or restore all directories from the same backup. In a cluster, you \
-             can instead move its contents aside to copy them from the other nodes. To accept the loss of everything \
-             newer, run `ringlog log salvage {}`",
+            "{cause}, according to the {FILE} file. Put the current {stale} back, or restore all directories from the \
+             same backup. In a cluster, you can instead move its contents aside to copy them from the other nodes. To \
+             accept the loss of everything newer, run `ringlog log salvage {}`",
             paths.join(",")
         )
     }
