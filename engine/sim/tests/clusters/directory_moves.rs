@@ -246,11 +246,14 @@ fn a_replica_stays_with_its_files_if_the_quorum_names_another_directory() {
     assert_eq!(fixture.directory(0), fixture.target);
     fixture.cluster.kill(0);
     (0..2).for_each(|disk| fixture.disk(disk).restore_disk(&backups[disk]));
+    fixture.cut_power_and_restart();
+    // A restored only replica leads only with the operator's consent.
+    assert_eq!(fixture.cluster.elect(0), ErrorCode::None);
+    fixture.cluster.universe.pass(SETTLED);
+    fixture.assert_settled_on(fixture.source);
     // The second start depends on the committed correction.
-    for _ in 0..2 {
-        fixture.cut_power_and_restart();
-        fixture.assert_settled_on(fixture.source);
-    }
+    fixture.cut_power_and_restart();
+    fixture.assert_settled_on(fixture.source);
 }
 
 #[test]
