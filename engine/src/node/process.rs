@@ -93,6 +93,11 @@ impl Node {
         self.incomplete_at_start.get().is_some_and(|keys| keys.contains(&key))
     }
 
+    /// Whether missing files keep a partition offline on a standalone broker, whose metadata always names it as leader.
+    pub(super) fn holds_offline(&self, key: PartitionKey) -> bool {
+        self.was_incomplete(key) && self.incarnation.is_nil() && !self.read_only
+    }
+
     /// Whether this broker has several log directories, or still has replicas in a removed one.
     pub(super) fn uses_several_directories(&self, image: &Image) -> bool {
         self.log_dirs.len() > 1 || image.has_unopened_directory(self.id)

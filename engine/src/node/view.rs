@@ -147,9 +147,7 @@ impl ListenerView<'_> {
     /// cluster records that in the metadata.
     #[must_use]
     pub fn serving_leader(&self, key: PartitionKey, partition: &Partition) -> i32 {
-        let is_offline =
-            self.node.incarnation.is_nil() && !self.node.read_only && self.node.was_incomplete(key);
-        if is_offline { -1 } else { self.leader(partition) }
+        if self.node.holds_offline(key) { -1 } else { self.leader(partition) }
     }
 
     /// Maps replicas of a partition to their advertised node ids.

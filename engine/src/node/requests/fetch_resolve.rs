@@ -164,7 +164,9 @@ fn resolve_partition<R: Runtime>(
     };
     target.is_follower = !core.node.leads(state);
     let is_served = !target.is_follower || reader.supports_followers && core.node.has_replica(state);
-    target.error = if is_served {
+    target.error = if core.node.holds_offline(target.key) {
+        Some(ErrorCode::KafkaStorageError)
+    } else if is_served {
         check_epoch(requested.leader_epoch, state.leader_epoch.0)
     } else {
         Some(ErrorCode::NotLeaderOrFollower)

@@ -30,7 +30,8 @@ pub(crate) fn find_as_leader<'a, R: Runtime>(
     index: i32,
 ) -> Result<(PartitionKey, &'a Partition), ErrorCode> {
     let found = find(catalog, topic, index)?;
-    if found.1.leader == Some(core.node.id) { Ok(found) } else { Err(ErrorCode::NotLeaderOrFollower) }
+    let leads = found.1.leader == Some(core.node.id) && !core.node.holds_offline(found.0);
+    if leads { Ok(found) } else { Err(ErrorCode::NotLeaderOrFollower) }
 }
 
 /// Returns the partitions that appear more than once.

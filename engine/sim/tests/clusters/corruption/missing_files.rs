@@ -4,8 +4,9 @@ use engine::base::{Site, decide};
 use engine::io::{Disk, FileName};
 use engine::journal::file_name;
 use engine::shard::Checkpoint;
+use sim::SimNode;
 use wire::create_topics::{Topic, TopicConfig};
-use wire::{ErrorCode, elect_leaders};
+use wire::{ErrorCode, Message, Reader, elect_leaders, list_offsets};
 
 use super::fixture::{TOPIC, await_isr, cluster, eventually, read_replica, replica, stop, write};
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
@@ -65,6 +66,34 @@ fn a_partition_without_a_complete_replica_waits_for_its_files() {
         assert_eq!(write(&cluster, "key", None), 3);
         hosts.iter().for_each(|&machine| assert_complete(&cluster, machine, 3));
     }
+}
+
+#[test]
+fn a_standalone_broker_does_not_present_an_incomplete_partition_as_empty() {
+    let mut cluster = Cluster::found(1, 0, BROKERS);
+    let start = |cluster: &mut Cluster| {
+        let (world, setup) = (cluster.universe.machine(0).clone(), sim::node::setup(2, &[("node.id", "1")]));
+        let started = cluster.universe.run_until(0, async move { SimNode::start(&world, setup).await });
+        cluster.nodes[0] = Some(started.unwrap());
+    };
+    start(&mut cluster);
+    assert_eq!(cluster.create(0, TOPIC, 1), ErrorCode::None);
+    write(&cluster, "key", None);
+    stop(&mut cluster, 0);
+    cluster.universe.machine(0).remove_file("topics");
+    start(&mut cluster);
+    let list_offsets_error = cluster.ask(0, async |connection| {
+        let partitions =
+            vec![list_offsets::Partition { timestamp: list_offsets::LATEST, ..Default::default() }];
+        let topics = vec![list_offsets::Topic { name: TOPIC, partitions }];
+        let request = list_offsets::Request { replica_id: -1, topics, ..Default::default() };
+        let body = connection.call(7, &request).await.unwrap();
+        let response = list_offsets::Response::decode(7, &mut Reader::new(&body)).unwrap();
+        response.topics[0].partitions[0].error_code
+    });
+    assert_eq!(list_offsets_error, ErrorCode::NotLeaderOrFollower);
+    assert_eq!(cluster.fetch(0, super::VERSION, 0, 0).error, ErrorCode::KafkaStorageError);
+    assert_eq!(cluster.leaders(0, TOPIC).0, [-1]);
 }
 
 #[test]
