@@ -410,7 +410,7 @@ fn a_checkpoint_taken_before_a_swap_counts_does_not_take_its_log_for_compacted()
     // All of the log is one group, so that its swap is the last of the round.
     let topic = TopicSettings { segment_bytes: MIB as u32, ..settings() };
     let mut waited = 0;
-    for steps in (20..300).step_by(10) {
+    for steps in (20..300).step_by(5) {
         let (world, told) = filled(steps, &settings());
         let (inner, known) = (world.clone(), topic.clone());
         let shard = world.run_until(async move { open(&inner, &known).await });
