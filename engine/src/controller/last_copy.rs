@@ -3,10 +3,9 @@
 //! An ordinary failover elects a running ISR member, which has them all. An unclean election gives some up. An election
 //! is *doubtful* if no majority of the replicas vouches for the winner, which may have lost records without noticing.
 
-use super::longest_log::LogReport;
 use super::lost_quorum::spans_quorum_recovery;
 use super::version::has_recovery_records;
-use crate::base::{LeaderEpoch, Offset};
+use crate::base::LeaderEpoch;
 use crate::metadata::{Image, PartitionState};
 
 /// Records that the current leader epoch begins with a doubtful election.
@@ -30,12 +29,4 @@ pub fn may_truncate_acknowledged(image: &Image, state: &PartitionState, last_epo
     // Older metadata versions do not record doubtful elections, but each one follows an epoch without a leader.
     let skips_epoch = state.leader_epoch.0.saturating_sub(last_epoch.0) > 1;
     leader_may_lack(state, last_epoch) || !has_recovery_records(image) && skips_epoch
-}
-
-impl LogReport {
-    /// Whether this log is intact and has committed the offsets below `end`.
-    #[must_use]
-    pub fn has_committed(&self, end: Offset) -> bool {
-        self.is_writable && self.high_watermark >= end
-    }
 }

@@ -37,6 +37,12 @@ impl LogReport {
         LogReport { leader_epoch, last_epoch, log_end: Offset::ZERO, high_watermark, is_writable: false }
     }
 
+    /// Whether this log is intact and has committed the offsets below `end`.
+    #[must_use]
+    pub fn has_committed(&self, end: Offset) -> bool {
+        self.is_writable && self.high_watermark >= end
+    }
+
     fn position(&self) -> (LeaderEpoch, Offset) {
         (self.last_epoch, self.log_end)
     }

@@ -3,7 +3,8 @@
 use uuid::Uuid;
 
 use super::ballot::{BALLOT_BYTES_MAX, Ballot, decode_ballot, encode_ballot};
-use super::log::{OpenError, ballot_name, dir, log_files, snapshot_name};
+use super::log::{OpenError, ballot_name, log_files, snapshot_name};
+use super::paths::dir;
 use super::voters::ReplicaKey;
 use crate::io::{Disk, DiskError};
 

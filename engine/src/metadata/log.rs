@@ -5,6 +5,7 @@ use std::ops::DerefMut;
 
 use super::ballot::{BALLOT_BYTES_MAX, Ballot, decode_ballot, encode_ballot};
 use super::image::{ApplyError, Image};
+use super::paths::dir;
 use super::record::MetadataRecord;
 use super::storage::{self, EncodedEntry, Entry, FRAME_BYTES_MAX, LogFileEnd, StorageError};
 use super::voters::ReplicaKey;
@@ -314,10 +315,6 @@ pub(crate) fn deleted_topics(records: &[MetadataRecord]) -> impl Iterator<Item =
 }
 
 const LOG_PREFIX: &str = "log-";
-
-pub(super) fn dir() -> FileName {
-    FileName::new("meta")
-}
 
 pub(super) fn snapshot_name() -> FileName {
     dir().join("snapshot")

@@ -18,6 +18,7 @@
 //! | `entry` | a log entry, whose records apply atomically |
 //! | `storage` | the log and snapshot file formats |
 //! | `ballot` | a voter's persisted Raft term and vote |
+//! | `paths` | the directory that holds the metadata files |
 //! | `log` | reads and writes the metadata files |
 //! | `offline` | verifies and replaces these files before a broker starts |
 //! | `starts` | the broker incarnations that ran on this data directory |
@@ -47,6 +48,7 @@ mod log;
 mod move_intent;
 mod offline;
 mod partition_state;
+mod paths;
 mod progress;
 mod record;
 mod replica_location;

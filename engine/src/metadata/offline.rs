@@ -2,7 +2,8 @@
 
 use super::ballot::{Ballot, encode_ballot};
 use super::image::Image;
-use super::log::{MetadataLog, OpenError, ballot_name, dir, log_files, read_ballot, snapshot_name};
+use super::log::{MetadataLog, OpenError, ballot_name, log_files, read_ballot, snapshot_name};
+use super::paths::dir;
 use super::storage::encode_snapshot;
 use super::voters::{ReplicaKey, VoterSet};
 use crate::io::{Disk, DiskError, FileName};

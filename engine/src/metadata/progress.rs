@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 use super::bytes::{Malformed, Reader, put_list};
-use super::log::dir;
+use super::paths::dir;
 use crate::base::NodeId;
 use crate::io::{Disk, DiskError, FileName};
 

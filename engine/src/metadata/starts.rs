@@ -15,7 +15,7 @@
 use uuid::Uuid;
 
 use super::bytes::{Reader, put_list};
-use super::log::dir;
+use super::paths::dir;
 use crate::io::{BLOCK, Disk, DiskError, FileName};
 
 const INCARNATIONS_MAX: usize = 64;

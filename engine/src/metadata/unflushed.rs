@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use super::bytes::{Reader, put_list};
-use super::log::dir;
+use super::paths::dir;
 use crate::base::TopicId;
 use crate::io::{Disk, DiskError, FileName};
 

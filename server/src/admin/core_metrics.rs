@@ -126,7 +126,7 @@ const SHARD: &[ShardMetric] = &[
     (
         "partitions_fenced",
         "gauge",
-        "Partitions that are quarantined (read-only) because of journal corruption.",
+        "Partitions that are quarantined (offline or read-only) because files are missing or corrupt.",
         |r| r.shard.partitions_quarantined,
     ),
     ("damaged_ranges", "gauge", "Corrupt segment ranges in quarantine; see /damage.", |r| {

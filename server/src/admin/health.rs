@@ -92,7 +92,7 @@ fn warnings(cores: &[CoreReport]) -> String {
     warn(sum(|core| core.shard.corrupt_ranges), "corrupt segment ranges are quarantined: see /damage");
     warn(
         sum(|core| core.shard.partitions_quarantined),
-        "partitions are read-only because of journal corruption: see /damage",
+        "partitions are offline or read-only because files are missing or corrupt: see /damage and the broker log",
     );
     warn(
         sum(|core| core.shard.load_offsets_skipped),

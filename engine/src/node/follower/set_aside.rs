@@ -4,28 +4,13 @@
 
 use std::rc::Rc;
 
-use super::state::Follower;
+use super::state::{Follower, TailAtRisk, TailCopy};
 use crate::base::{Bug, planted};
 use crate::controller::may_truncate_acknowledged;
 use crate::io::Runtime;
 use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
 use crate::replica::{ReplicateMode, ReplicatePartition};
 use crate::shard::{QuiesceError, SetAsideError};
-
-/// The progress of saving the end of one log.
-pub(super) enum TailCopy {
-    Running,
-    Complete(TailAtRisk),
-}
-
-/// The data that a truncation must not destroy.
-#[derive(PartialEq, Eq)]
-pub(super) struct TailAtRisk {
-    /// The truncated records. The range may be empty.
-    records: SetAsideManifest,
-    /// Whether the segments of a quarantined log may have further records that the leader lacks.
-    has_unrecovered: bool,
-}
 
 impl<R: Runtime> Follower<R> {
     /// Whether the truncation that `request` demands may proceed. If not, a copy is running.

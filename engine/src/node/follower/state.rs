@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use rustc_hash::FxHashMap;
 
-use super::set_aside::TailCopy;
 use crate::base::{Offset, PartitionKey, Signal};
 use crate::io::Runtime;
+use crate::log::set_aside::SetAsideManifest;
 use crate::node::context::CoreContext;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::repair::state::ReplicaRepair;
@@ -106,4 +106,19 @@ pub(super) struct LeaderOffsets {
     pub(super) key: PartitionKey,
     pub(super) log_start: Offset,
     pub(super) high_watermark: Offset,
+}
+
+/// The progress of saving the end of one log.
+pub(super) enum TailCopy {
+    Running,
+    Complete(TailAtRisk),
+}
+
+/// The data that a truncation must not destroy.
+#[derive(PartialEq, Eq)]
+pub(super) struct TailAtRisk {
+    /// The truncated records. The range may be empty.
+    pub(super) records: SetAsideManifest,
+    /// Whether the segments of a quarantined log may have further records that the leader lacks.
+    pub(super) has_unrecovered: bool,
 }

@@ -12,23 +12,14 @@ use futures_util::future::join_all;
 use super::observe::RETRY_BACKOFF;
 use super::state::MetadataQuorum;
 use crate::base::NodeId;
-use crate::io::{Disk, Runtime};
+use crate::io::Runtime;
 use crate::metadata::storage::decode_snapshot;
 use crate::metadata::{Image, Position};
 use crate::node::peers::rpc_message::RpcMessage;
-use crate::node::process::Node;
 use crate::quorum::{CommittedMetadata, QuorumMember};
 
 /// How long a sole voter waits for registered brokers that are starting at the same time.
 pub(in crate::node) const PEER_WAIT: std::time::Duration = std::time::Duration::from_secs(3);
-
-/// The metadata at startup, if this node must compare it with that of its brokers.
-pub(super) fn unconfirmed_image<D: Disk>(node: &Node, member: &QuorumMember<D>) -> Option<Image> {
-    let QuorumMember::Voter(voter) = member else { return None };
-    let image = voter.durable_image();
-    (!node.settings.roles.is_broker() && voter.voters().len() == 1 && node.has_peers(image))
-        .then(|| image.clone())
-}
 
 impl<R: Runtime> MetadataQuorum<R> {
     /// Whether other nodes may read and change the metadata.

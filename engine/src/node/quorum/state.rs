@@ -9,14 +9,14 @@ use uuid::Uuid;
 use super::publisher::MetadataPublisher;
 use super::raft_inbox::RaftInbox;
 use super::replica_progress::ReplicaProgress;
-use super::restored_controller::unconfirmed_image;
 use super::rollback_evidence::RollbackEvidence;
 use crate::base::{Instant, NodeId, Signal, VoterId};
-use crate::io::Runtime;
+use crate::io::{Disk, Runtime};
 use crate::metadata::{Image, Position, ReplicaKey};
 use crate::node::context::CoreContext;
 use crate::node::peers::metadata_response::SharedSnapshot;
 use crate::node::peers::queues::PeerRpc;
+use crate::node::process::Node;
 use crate::node::sync::local_lock::LocalLock;
 use crate::quorum::{
     CommittedMetadata, ElectionGate, ProposalOutcome, QuorumMember, QuorumStatus, RaftMessage, Voter,
@@ -267,4 +267,12 @@ impl<R: Runtime> MetadataQuorum<R> {
         self.member_released.notify();
         self.changed.notify();
     }
+}
+
+/// The metadata at startup, if this node must compare it with that of its brokers.
+fn unconfirmed_image<D: Disk>(node: &Node, member: &QuorumMember<D>) -> Option<Image> {
+    let QuorumMember::Voter(voter) = member else { return None };
+    let image = voter.durable_image();
+    (!node.settings.roles.is_broker() && voter.voters().len() == 1 && node.has_peers(image))
+        .then(|| image.clone())
 }

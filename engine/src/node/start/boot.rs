@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::boot_error::BootError;
 use super::core_args::CoreSeed;
 use super::directories::CheckedDirectories;
 use super::recovery_log::log_recovery;
@@ -26,7 +27,7 @@ use crate::node::keep_replicas::keep_stored_replicas;
 use crate::node::log_dirs::LogDirFailure;
 use crate::node::process::Node;
 use crate::quorum::{QuorumMember, Voter};
-use crate::shard::{CoreJournal, LossPolicy, RecoveryError, StrayFilter, prepare_recovery};
+use crate::shard::{CoreJournal, LossPolicy, StrayFilter, prepare_recovery};
 
 /// The most startup records in one append to the metadata log. Each takes about 60 bytes.
 const RECORDS_PER_APPEND: usize = 8192;
@@ -41,26 +42,6 @@ pub struct Booted<D: Disk> {
     pub member: QuorumMember<D>,
     /// Deleted topics whose files may still exist.
     pub deleted: Vec<TopicId>,
-}
-
-/// The reason that a broker failed to boot.
-#[derive(Debug, thiserror::Error)]
-pub enum BootError {
-    /// The metadata cannot be read.
-    #[error("failed to open the metadata: {0}{remedy}", remedy = .0.remedy())]
-    Metadata(#[from] OpenError),
-    /// The metadata cannot be written.
-    #[error("failed to write the metadata: {0}")]
-    Append(#[from] AppendError),
-    /// Journal recovery failed.
-    #[error(transparent)]
-    Recovery(#[from] RecoveryError),
-    /// The metadata directory or the metadata log is an older copy.
-    #[error("{0}")]
-    OutdatedMetadata(String),
-    /// A directory other than the metadata directory cannot be used.
-    #[error(transparent)]
-    LogDir(#[from] LogDirFailure),
 }
 
 /// Opens the metadata, records this start and transfers every partition to the core that owns it. Each core then

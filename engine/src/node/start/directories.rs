@@ -1,6 +1,6 @@
 //! Checks that the log directories and the metadata belong together, before recovery modifies any of them.
 
-use super::boot::BootError;
+use super::boot_error::BootError;
 use super::setup::Setup;
 use crate::io::{Disk, FileName};
 use crate::metadata::{Image, OpenError, has_journals};

@@ -15,7 +15,8 @@ use std::rc::Rc;
 
 use futures_util::future::{Either, select};
 
-use super::boot::{BootError, Booted, boot};
+use super::boot::{Booted, boot};
+use super::boot_error::BootError;
 use super::directories::CheckedDirectories;
 use super::setup::Setup;
 use crate::base::{CoreId, TopicId};

@@ -14,7 +14,7 @@
 //! | `stabilize` | ensures that later starts read the same journal contents |
 //! | `apply` | applies a journal entry to its partition |
 //! | `backlog` | restores the backlog, and backfills partitions that change cores |
-//! | `strays` | sets aside the replicas that the metadata does not assign to the directory |
+//! | `stray_filter`, `strays` | recognize and set aside the replicas that the metadata does not assign to the directory |
 //! | `numbering` | chooses the sequence number and incarnation with which a lane continues |
 //! | `finish` | writes new checkpoints and sets corrupt files aside |
 //! | `removed_cores` | cleans up after the core count is reduced |
@@ -38,4 +38,5 @@ pub(super) mod replay_file;
 pub(super) mod report;
 mod stabilize;
 mod state;
-pub(super) mod strays;
+pub(super) mod stray_filter;
+mod strays;

@@ -23,7 +23,7 @@ use super::replay::{ReplayEnd, set_aside_name};
 use super::replay_file::SkippedBlocks;
 use super::report::RecoveryReport;
 use super::state::Recovery;
-use super::strays::StrayFilter;
+use super::stray_filter::StrayFilter;
 use crate::base::{CoreId, Now, PartitionKey};
 use crate::io::{Disk, DiskFault, DiskResult, FileName, IO_BYTES_MAX, WRITER_SHARE};
 use crate::journal::{Lane, PerLane, file_number};

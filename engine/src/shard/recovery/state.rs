@@ -8,7 +8,7 @@ use super::coverage::{CheckpointCoverage, lane_position};
 use super::error::{LossPolicy, RecoveryError};
 use super::numbering::LaneNumbering;
 use super::report::RecoveryReport;
-use super::strays::StrayFilter;
+use super::stray_filter::StrayFilter;
 use crate::base::{Bug, CoreId, Now, Offset, PartitionKey, planted};
 use crate::io::{Disk, FileName};
 use crate::journal::{Lane, PerLane};

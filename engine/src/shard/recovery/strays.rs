@@ -3,74 +3,23 @@
 //! The new checkpoints omit them, which gives up their open blocks, journal entries and backlog. So they are replayed
 //! into an extra shard first, like partitions that change cores. That shard writes no checkpoint.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
-use rustc_hash::FxHashSet;
-
-use super::error::{LossPolicy, RecoveryError};
 use super::state::Recovery;
-use crate::base::{CoreId, LeaderEpoch, Now, Offset, PartitionKey, TopicId};
+use crate::base::{CoreId, Now, Offset};
 use crate::config::TopicSettings;
 use crate::io::{Disk, DiskResult, FileName};
 use crate::journal::JournalEntry;
 use crate::log::set_aside::SetAsideReason;
-use crate::metadata::Image;
 use crate::partition::assignment::HostedPartition;
 use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
-use crate::shard::checkpoint::newest::{NewestCheckpoint, read_checkpoints};
 use crate::shard::components::Shard;
 use crate::shard::env::UNKNOWN_TOPIC;
 use crate::shard::settings::CoreState;
 
 /// The key of the extra shard in [`Recovery::shards`].
 pub(super) const STRAY_SHARD: CoreId = CoreId(u16::MAX);
-
-/// Recognizes the stray replicas of one log directory. The default takes every unassigned partition for deleted.
-#[derive(Clone, Default)]
-pub struct StrayFilter(Option<Arc<Assignment>>);
-
-struct Assignment {
-    image: Image,
-    hosted: FxHashSet<PartitionKey>,
-    deleted: FxHashSet<TopicId>,
-}
-
-impl StrayFilter {
-    /// Every partition is a stray unless it is `hosted` in the directory or its topic is known to be `deleted`.
-    #[must_use]
-    pub fn new(image: &Image, hosted: &[HostedPartition], deleted: &[TopicId]) -> StrayFilter {
-        StrayFilter(Some(Arc::new(Assignment {
-            image: image.clone(),
-            hosted: hosted.iter().map(|partition| partition.key).collect(),
-            deleted: deleted.iter().copied().collect(),
-        })))
-    }
-
-    /// The metadata, if the partition is a stray.
-    fn image_if_stray(&self, key: PartitionKey) -> Option<&Image> {
-        let known = self.0.as_deref()?;
-        (!known.hosted.contains(&key) && !known.deleted.contains(&key.topic)).then_some(&known.image)
-    }
-
-    /// Whether a checkpoint lists a stray. Its latest records can be in the journal of any core.
-    pub(super) fn matches_any(&self, checkpoints: &BTreeMap<CoreId, NewestCheckpoint>) -> bool {
-        states(checkpoints).any(|state| self.image_if_stray(state.key).is_some())
-    }
-}
-
-fn states(checkpoints: &BTreeMap<CoreId, NewestCheckpoint>) -> impl Iterator<Item = &PartitionState> {
-    checkpoints.values().flat_map(|newest| &newest.checkpoint).flat_map(|checkpoint| &checkpoint.partitions)
-}
-
-/// The latest leader epoch of each partition in a log directory's checkpoints.
-pub(crate) async fn checkpointed_epochs<D: Disk>(
-    disk: &D,
-) -> Result<BTreeMap<PartitionKey, LeaderEpoch>, RecoveryError> {
-    let checkpoints = read_checkpoints(disk, LossPolicy::Refuse).await?;
-    Ok(states(&checkpoints).map(|state| (state.key, state.epochs.latest().unwrap_or_default())).collect())
-}
 
 impl<D: Disk> Recovery<D> {
     /// Adds the partition of a state that `core` stored to the recovery, if it is a stray.
