@@ -135,6 +135,7 @@ impl Deployment {
         let mut setup = setup(if machine == AFFECTED { layout.cores } else { 1 }, &settings);
         setup.directory = self.cluster.directories[machine].expect("every machine has a directory");
         setup.advertised.clone_from(&setup.settings.advertised);
+        (setup.sizes.journal_bytes, setup.sizes.journal_files) = (1 << 20, 2);
         setup.unclean = self.last_stops[machine] == Stop::Crash;
         let (world, net) = (universe.machine(machine).clone(), universe.net().clone());
         with_log_dirs(&mut setup, &world, &layout.disks_of(machine));

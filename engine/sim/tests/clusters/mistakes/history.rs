@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::base::{Site, decide};
+use sim::universe::current_step;
 
 use super::deployment::{AFFECTED, Backup, Deployment, Layout, Stop};
 use super::ledger::{Ledger, TOPICS};
@@ -19,24 +20,44 @@ pub(super) struct History {
     pub(super) topics: BTreeMap<String, &'static str>,
 }
 
-fn force(sites: &'static [Site]) {
-    decide(Some(Box::new(|site| sites.contains(&site))));
+pub(super) const RECORDS_PER_SEGMENT: usize = 4;
+
+const DEFER: &[Site] = &[Site::DeferCopy, Site::WriteAtOnce, Site::HoldBackfill, Site::JournalAhead];
+const RETAIN: &[Site] = &[Site::JournalFull, Site::CheckpointAtOnce, Site::HoldBackfill];
+
+fn force(sites: &'static [Site], rolls_segments: bool) {
+    let mut is_journal_full = false;
+    decide(Some(Box::new(move |site| match site {
+        Site::SegmentFull => rolls_segments,
+        _ if current_step().0 != AFFECTED || !sites.contains(&site) => false,
+        // A journal file that is always full would never take a frame.
+        Site::JournalFull => {
+            is_journal_full = !is_journal_full;
+            is_journal_full
+        }
+        _ => true,
+    })));
 }
 
 impl History {
     pub(super) fn record(layout: Layout, stop: Stop) -> History {
         let (mut deployment, mut ledger) = (Deployment::new(layout, 0), Ledger::default());
-        let mut write = |deployment: &Deployment, rounds| {
-            (0..rounds).for_each(|_| assert_eq!(ledger.write(deployment), Ok(true)));
+        let mut rolls = (0..RECORDS_PER_SEGMENT).cycle().map(|record| record == 0);
+        let mut write = |deployment: &Deployment, rounds, sites| {
+            for rolls_segments in rolls.by_ref().take(rounds) {
+                force(sites, rolls_segments);
+                assert_eq!(ledger.write(deployment), Ok(true));
+            }
+            force(sites, false);
             deployment.cluster.universe.pass(Duration::from_millis(200));
         };
         deployment.start();
         deployment.settle(|_| true);
         deployment.create_topics();
         deployment.settle(Deployment::is_healthy);
-        write(&deployment, 1);
+        write(&deployment, 1, &[][..]);
         deployment.abort_transaction("durable", 1);
-        write(&deployment, 5);
+        write(&deployment, 5, &[]);
         deployment.abort_transaction("durable", 2);
         deployment.stop(AFFECTED, Stop::Clean);
         let older = deployment.back_up();
@@ -47,17 +68,11 @@ impl History {
         assert_eq!(deployment.cluster.create(broker, "unused", 1), wire::ErrorCode::None);
         deployment.abort_transaction("durable", 3);
         // A backlog in retained journal files, and then records that no checkpoint covers.
-        force(&[
-            Site::DeferCopy,
-            Site::WriteAtOnce,
-            Site::HoldBackfill,
-            Site::JournalFull,
-            Site::CheckpointAtOnce,
-        ]);
-        write(&deployment, 3);
+        write(&deployment, 3, DEFER);
+        write(&deployment, 1, RETAIN);
+        force(&[Site::HoldBackfill], false);
         deployment.abort_transaction("durable", 4);
-        force(&[Site::HoldBackfill]);
-        write(&deployment, 2);
+        write(&deployment, 1, &[Site::HoldBackfill]);
         decide(None);
 
         let catalog = deployment.cluster.nodes[broker].as_ref().expect("it runs").cores[0].catalog();

@@ -19,10 +19,6 @@ pub(super) const TOPICS: [&str; 3] = ["durable", "relaxed", "replicated"];
 /// More than a block, so that every record reaches its segment file.
 const RECORD_BYTES: usize = 5_000;
 
-/// The timestamps of consecutive records are a second apart.
-const SEGMENT_MS: &str = "3000";
-pub(super) const RECORDS_PER_SEGMENT: usize = 4;
-
 /// The key of each record by offset.
 pub(super) type Log = BTreeMap<i64, String>;
 
@@ -39,7 +35,7 @@ impl Ledger {
         let mut is_complete = true;
         for topic in TOPICS {
             let (key, mut batch) = (format!("{topic} {}", self.rounds), BatchBuilder::new(Codec::None));
-            batch.push(self.rounds * 1_000, Some(key.as_bytes()), Some(&[7; RECORD_BYTES]), &[]);
+            batch.push(1_000, Some(key.as_bytes()), Some(&[7; RECORD_BYTES]), &[]);
             let log = self.acknowledged.entry(topic).or_default();
             match deployment.produce(topic, batch.finish()) {
                 Some(offset) if log.range(offset..).next().is_some() => {
@@ -85,7 +81,7 @@ impl Deployment {
         for name in TOPICS {
             let replicas = if name == "replicated" { brokers.len() } else { 1 };
             let broker_ids = brokers[..replicas].iter().copied().map(id).collect();
-            let mut configs = vec![TopicConfig { name: "segment.ms", value: Some(SEGMENT_MS) }];
+            let mut configs = Vec::new();
             configs.extend(
                 (name == "relaxed").then_some(TopicConfig { name: "flush.messages", value: Some("1000") }),
             );

@@ -63,7 +63,7 @@ pub(super) fn make_and_salvage(
     let count = |ledger: &Ledger| ledger.acknowledged.values().map(|log| log.len()).sum::<usize>();
     let lost_max = match (mistake.kind.as_str(), history.stop) {
         (kind, Stop::Clean) if kind.starts_with("cores") => 0,
-        (kind, _) if kind.ends_with(".log") => mistake.paths.len() * super::ledger::RECORDS_PER_SEGMENT,
+        (kind, _) if kind.ends_with(".log") => mistake.paths.len() * super::history::RECORDS_PER_SEGMENT,
         _ => usize::MAX,
     };
     if count(&history.ledger) - count(&ledger) > lost_max {
