@@ -134,6 +134,7 @@ impl<D: Disk> Recovery<D> {
             && !std::mem::replace(&mut partition.quarantined, true)
         {
             self.report.partitions_quarantined.push(key);
+            self.has_missing_files = true;
         }
     }
 }

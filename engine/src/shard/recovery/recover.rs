@@ -168,7 +168,7 @@ impl<D: Disk> Recovery<D> {
             self.replay(core, reader, policy).await?;
         }
         self.write_all().await?;
-        if policy == LossPolicy::Preserve {
+        if policy == LossPolicy::Preserve || self.has_missing_files {
             self.preserve_after_loss().await?;
         }
         self.quarantine_after_loss();
@@ -297,7 +297,10 @@ impl<D: Disk> Recovery<D> {
     /// Preserves the old journal files and checkpoints after data loss. Intact journal files hold the records after a
     /// gap, and a corrupt checkpoint holds the last block of each partition. Both would otherwise be overwritten.
     async fn preserve_after_loss(&mut self) -> DiskResult<()> {
-        for &core in self.losses.keys() {
+        for &core in self.old_checkpoints.keys() {
+            if !self.has_missing_files && !self.losses.contains_key(&core) {
+                continue;
+            }
             let names = self.disk.list(&FileName::core_dir(core)).await?.into_iter().map(|entry| entry.name);
             let is_replayed = |number| !self.coverage[&core].retained.contains(&number);
             self.corrupt_files.extend(names.filter(|name| file_number(name.base()).is_some_and(is_replayed)));

@@ -58,6 +58,8 @@ pub(super) struct Recovery<D: Disk> {
     pub(super) has_orphaned_states: bool,
     /// Why any partition may lack records, for each core whose recovery continued after such an error.
     pub(super) losses: BTreeMap<CoreId, RecoveryError>,
+    /// Missing files keep journaled records from being replayed. The other replicas may have lost the same files.
+    pub(super) has_missing_files: bool,
     pub(super) strays: StrayFilter,
     /// The length of each segment file that a replayed extent refers to, if it exists.
     pub(super) extent_files: FxHashMap<FileName, Option<u64>>,
@@ -182,6 +184,7 @@ impl<D: Disk> Recovery<D> {
             swaps: swaps.finished,
             restored_from_journal: Vec::new(),
             has_orphaned_states: false,
+            has_missing_files: losses.values().any(|loss| matches!(loss, RecoveryError::Incomplete(_))),
             losses,
             strays,
             extent_files: FxHashMap::default(),
