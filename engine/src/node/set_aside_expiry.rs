@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::core::Core;
 use crate::base::{CoreId, TopicId};
-use crate::controller::{LogReport, is_quorum_recovery, leader_may_lack};
+use crate::controller::{LogReport, is_quorum_recovery, may_truncate_acknowledged};
 use crate::io::{DiskResult, Runtime};
 use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
 use crate::metadata::{Image, PartitionState};
@@ -56,7 +56,7 @@ impl<R: Runtime> Core<R> {
         for (directory, manifest) in entries {
             let has_copy = image.partition(manifest.key).is_some_and(|state| {
                 let log = state.leader.and_then(|leader| logs.get(&(manifest.key, leader)));
-                log.is_some_and(|log| leader_has_copy(&manifest, state, log))
+                log.is_some_and(|log| leader_has_copy(&image, &manifest, state, log))
             });
             if has_copy || is_deleted(manifest.key.topic) {
                 self.shard.set_aside().remove(&directory).await?;
@@ -68,12 +68,19 @@ impl<R: Runtime> Core<R> {
     }
 }
 
-fn leader_has_copy(manifest: &SetAsideManifest, state: &PartitionState, leader: &LogReport) -> bool {
+fn leader_has_copy(
+    image: &Image,
+    manifest: &SetAsideManifest,
+    state: &PartitionState,
+    leader: &LogReport,
+) -> bool {
     // Two logs that end in the same epoch are both prefixes of the log of that epoch's leader.
     let is_same_epoch = leader.last_epoch == manifest.last_epoch;
     let is_same_history = match manifest.reason {
         SetAsideReason::Truncated => is_same_epoch,
-        SetAsideReason::Reassigned => is_same_epoch || !leader_may_lack(state, manifest.last_epoch),
+        SetAsideReason::Reassigned => {
+            is_same_epoch || !may_truncate_acknowledged(image, state, manifest.last_epoch)
+        }
         // A partition that is created again reuses the epochs of the orphan.
         SetAsideReason::Orphaned | SetAsideReason::Unrecovered => false,
     };

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use super::remove_replica::RETRY_BACKOFF;
 use super::state::PartitionMover;
 use crate::base::{LeaderEpoch, Offset, PartitionKey};
-use crate::controller::{is_quorum_recovery, leader_may_lack};
+use crate::controller::{is_quorum_recovery, leader_may_lack, may_truncate_acknowledged};
 use crate::io::Runtime;
 use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
 use crate::metadata::Image;
@@ -32,7 +32,7 @@ impl<R: Runtime> PartitionMover<R> {
         let was_following = (before.isr.contains(&node) || before.adding().contains(&node))
             && before.last_risky_election() == after.last_risky_election();
         let is_at_risk = is_quorum_recovery(old.position().index, new.position().index)
-            || !was_following && leader_may_lack(after, log.last_epoch);
+            || !was_following && may_truncate_acknowledged(new, after, log.last_epoch);
         is_at_risk.then_some(SetAsideReason::Reassigned)
     }
 

@@ -15,7 +15,7 @@ use std::rc::Rc;
 
 use super::state::ReplicaRepair;
 use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
-use crate::controller::{ReplicaRebuild, leader_may_lack};
+use crate::controller::{ReplicaRebuild, may_truncate_acknowledged};
 use crate::io::Runtime;
 use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
 use crate::metadata::MetadataRecord;
@@ -245,8 +245,11 @@ impl<R: Runtime> ReplicaRepair<R> {
             catalog.image().partition(key).filter(|state| !state.isr.contains(&self.context.node.id))?;
         let log = self.shard.set_aside().describe(key, SetAsideReason::Truncated)?;
         // An unclean election resets the high watermark, so the whole log is then at risk.
-        let first = self.shard.replica_log().committed_end(key).max(state.log_start);
-        (first < log.end && leader_may_lack(state, log.last_epoch))
+        // The same holds for a replica with missing files, whose log the leader has never compared with its own.
+        let replica = self.shard.replica_log();
+        let compared_end = if replica.is_incomplete(key) { log.first } else { replica.committed_end(key) };
+        let first = compared_end.max(state.log_start);
+        (first < log.end && may_truncate_acknowledged(catalog.image(), state, log.last_epoch))
             .then_some(SetAsideManifest { first, ..log })
     }
 

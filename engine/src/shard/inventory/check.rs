@@ -56,13 +56,14 @@ impl DirectoryCheck {
     }
 
     /// Checks the files of the `hosted` replicas. `policy` applies to journal corruption.
+    /// Also returns the partitions that have state entries in a journal.
     pub(crate) async fn incomplete_replicas<D: Disk>(
         &self,
         disk: &D,
         checkpoints: &BTreeMap<CoreId, NewestCheckpoint>,
         hosted: &[PartitionKey],
         policy: LossPolicy,
-    ) -> Result<IncompleteReplicas, RecoveryError> {
+    ) -> Result<(IncompleteReplicas, BTreeSet<PartitionKey>), RecoveryError> {
         ReplicaCheck::new(disk, checkpoints, &self.shards).await?.run(hosted, policy).await
     }
 
@@ -87,7 +88,7 @@ pub async fn check_directory<D: Disk>(
     let (policy, hosted) = (LossPolicy::Replicate, Vec::from_iter(hosted.iter().copied()));
     let mut checkpoints = read_checkpoints(disk, policy).await?;
     let check = DirectoryCheck::run(disk, &mut checkpoints).await?;
-    let replicas = check.incomplete_replicas(disk, &checkpoints, &hosted, policy).await?;
+    let (replicas, _) = check.incomplete_replicas(disk, &checkpoints, &hosted, policy).await?;
     let mut all: Vec<_> = check.lost_files().map(|(_, lost)| lost.clone()).collect();
     all.extend(replicas.into_values().flat_map(|replica| replica.discrepancies));
     all.sort_by(|a, b| a.file.cmp(&b.file));

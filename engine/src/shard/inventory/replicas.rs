@@ -74,11 +74,12 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
     }
 
     /// Checks the `hosted` replicas. A journal is read only if it has state entries or may explain a difference.
+    /// Also returns the partitions of those state entries.
     pub(super) async fn run(
         mut self,
         hosted: &[PartitionKey],
         policy: LossPolicy,
-    ) -> Result<IncompleteReplicas, RecoveryError> {
+    ) -> Result<(IncompleteReplicas, BTreeSet<PartitionKey>), RecoveryError> {
         let with_states = self.shards.iter().filter(|(_, shard)| shard.has_states).map(|(core, _)| *core);
         self.read_journals(with_states.collect(), policy).await?;
         let mut incomplete = self.compare(hosted).await?;
@@ -90,7 +91,7 @@ impl<'a, D: Disk> ReplicaCheck<'a, D> {
                 incomplete = self.compare(&incomplete.into_keys().collect::<Vec<_>>()).await?;
             }
         }
-        Ok(incomplete)
+        Ok((incomplete, self.journaled.states.into_keys().collect()))
     }
 
     async fn read_journals(

@@ -3,7 +3,7 @@
 //! An only copy must stay as it is, so that restoring the files brings every record back. Recovery therefore fails
 //! wherever it would have to write to that copy or release its journal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::{LossPolicy, RecoveryError};
 use super::state::Recovery;
@@ -22,14 +22,14 @@ use crate::shard::inventory::replicas::IncompleteReplicas;
 const REPLICAS_LOGGED_MAX: usize = 100;
 
 /// Checks the directory before recovery changes it. Notes each shard's loss in `checkpoints`, and returns the replicas
-/// that must stay offline.
+/// that must stay offline, and the partitions that have state entries in a journal.
 pub(super) async fn check_files<D: Disk>(
     disk: &D,
     checkpoints: &mut BTreeMap<CoreId, NewestCheckpoint>,
     hosted: &[HostedPartition],
     has_other_copy: impl Fn(PartitionKey) -> bool,
     policy: LossPolicy,
-) -> Result<IncompleteReplicas, RecoveryError> {
+) -> Result<(IncompleteReplicas, BTreeSet<PartitionKey>), RecoveryError> {
     let is_only_copy = |key| policy == LossPolicy::Refuse || !has_other_copy(key);
     let keys: Vec<_> = hosted.iter().map(|partition| partition.key).collect();
     let check = DirectoryCheck::run(disk, checkpoints).await?;
@@ -38,7 +38,7 @@ pub(super) async fn check_files<D: Disk>(
     {
         return Err(RecoveryError::Incomplete(lost.clone()));
     }
-    let incomplete = check.incomplete_replicas(disk, checkpoints, &keys, policy).await?;
+    let (incomplete, with_states) = check.incomplete_replicas(disk, checkpoints, &keys, policy).await?;
     let affected = hosted.iter().filter_map(|partition| Some((partition, incomplete.get(&partition.key)?)));
     for (partition, replica) in affected.clone() {
         let needs_journal = replica.blocks_recovery || replica.backlog_core.is_some();
@@ -72,7 +72,7 @@ pub(super) async fn check_files<D: Disk>(
             .get_or_insert_with(|| RecoveryError::Incomplete(lost.clone()));
     }
     check.forget_removed_shards(disk).await?;
-    Ok(incomplete)
+    Ok((incomplete, with_states))
 }
 
 impl<D: Disk> Recovery<D> {

@@ -109,12 +109,17 @@ pub async fn prepare_recovery<D: Disk>(
     now: Now,
 ) -> Result<(Vec<CoreJournal>, Option<RecoveryReport>), RecoveryError> {
     let mut found = read_checkpoints(disk, policy).await?;
-    let incomplete = Arc::new(Box::pin(check_files(disk, &mut found, hosted, has_other_copy, policy)).await?);
+    let (incomplete, with_states) =
+        Box::pin(check_files(disk, &mut found, hosted, has_other_copy, policy)).await?;
+    let incomplete = Arc::new(incomplete);
+    // A stray that moved between cores before any checkpoint listed it has records in two journals.
+    let has_strays =
+        strays.matches_any(&found) || with_states.into_iter().any(|key| strays.image_if_stray(key).is_some());
     for (&core, newest) in &mut found {
         newest.make_durable(disk, core).await?;
     }
     let all = (0..cores).map(CoreId);
-    if can_recover_independently(&found, hosted, cores, never_moved) && !strays.matches_any(&found) {
+    if can_recover_independently(&found, hosted, cores, never_moved) && !has_strays {
         let own = |core| CoreJournal {
             core,
             newest: Some(found.remove(&core).unwrap_or_default()),
