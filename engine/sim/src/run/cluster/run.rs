@@ -181,12 +181,13 @@ impl Run<'_> {
     }
 
     fn verify_last_copies(&self) -> CheckResult {
-        for partition in self.workload.partitions().filter(|partition| partition.may_lose).cloned() {
+        for partition in self.workload.partitions().filter(|partition| partition.may_lose) {
             let disks = (0..self.brokers.count).flat_map(|broker| self.machines.disks(broker));
             let files = disks.flat_map(|disk| {
                 disk.visible_files(|name| name.starts_with("set-aside/") && name.ends_with(".log"))
             });
             let set_aside: Vec<_> = files.flat_map(|(_, bytes)| batches(&bytes)).collect();
+            let partition = partition.clone();
             self.call(async move |brokers, random| {
                 check_last_copies(brokers, &partition, &set_aside, random)
                     .await
