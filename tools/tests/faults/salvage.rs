@@ -69,6 +69,12 @@ fn records_around_lost_segments_keep_their_offsets() {
     let broker = start_with_records(data.path(), "delete", "a b c d e f g");
     assert_eq!(log("salvage", data.path()).0, Some(3), "the directory is in use");
     broker.stop();
+    // Salvage would find some of the records in the journal, which a clean shutdown has made unnecessary.
+    for file in std::fs::read_dir(data.path().join("cores/0")).expect("it exists").flatten() {
+        if file.file_name().to_string_lossy().starts_with("journal-") {
+            std::fs::remove_file(file.path()).expect("it exists");
+        }
+    }
     for base in [2, 6] {
         std::fs::remove_file(segment(data.path(), base)).expect("the segment exists");
     }
