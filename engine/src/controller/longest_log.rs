@@ -155,6 +155,10 @@ pub fn elect_longest_log(
     {
         return None;
     }
+    // Quarantined followers accept their leader's log as complete, so a quarantined leader would hide the loss.
+    if trusted == 0 && reports.iter().all(|(node, log)| !log.is_writable || !is_candidate(&known, *node)) {
+        return None;
+    }
     // The others rejoin the ISR once the leader has checked their logs.
     let in_sync = complete.iter().filter(|(node, other)| {
         *node == leader || known.isr.contains(node) && other.is_writable && other.position() == log.position()

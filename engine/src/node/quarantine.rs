@@ -53,14 +53,14 @@ impl<R: Runtime> Core<R> {
         let catalog = self.catalog();
         if let Some(state) = catalog.image().partition(key)
             && state.eligible().next().is_none()
-            && state.last_known_elr.is_empty()
         {
             tracing::error!(
                 topic = catalog.topic_by_id(key.topic).map_or("", |entry| &entry.topic.name),
                 partition = key.index,
                 log_end = self.shard.replica_log().replica_offsets(key).map(|ends| ends.log_end.0),
-                "partition is offline: its only complete copy may have lost records. Its files are kept. To accept the loss \
-                 of all records from log_end on, back up the data directory and run `ringlog partition elect --unclean` for it"
+                "partition is offline unless another replica is intact: this copy may have lost records. Its files are kept, and \
+                 `ringlog log salvage` recovers what they hold. To accept the loss of all records from log_end on \
+                 instead, back up the data directory and run `ringlog partition elect --unclean` for it"
             );
         }
     }

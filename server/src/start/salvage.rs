@@ -32,6 +32,12 @@ pub struct SalvageReport {
 pub fn salvage(list: &Path) -> Result<SalvageReport, StartError> {
     let dirs = StoredDirs::identify(list)?;
     let own = node_file::replica_key(&dirs.metadata)?;
+    for omitted in &dirs.omitted {
+        tracing::warn!(
+            "skipping the log directory {}; list all of them, separated by commas",
+            omitted.display()
+        );
+    }
     let mut locks = Vec::new();
     for (path, id) in &dirs.all {
         let refuse = |why| Err(StartError::precondition(format!("{} {why}", path.display())));

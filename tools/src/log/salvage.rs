@@ -47,7 +47,8 @@ pub(super) fn salvage<W: Write>(args: &SalvageArgs, out: &mut LinePrinter<W>) ->
     }
     if is_end_unknown {
         let warning = "WARNING: the logs may have been longer, and new records will reuse any lost offsets at their ends; \
-                       before producers resume, reset the groups whose offsets are past the end";
+                       before producers resume, reset the groups whose offsets are past the end, and repeat any DeleteRecords \
+                       above the start offsets";
         out.line("end_unknown", warning, &[])?;
     }
     for directory in &report.directories {

@@ -151,7 +151,7 @@ impl LockedDirs {
         for gone in self.known.iter().filter(|old| known.iter().all(|new| new.id != old.id)) {
             tracing::warn!(
                 "the log directory {} was emptied, replaced or removed from log.dirs: any replicas that it held are \
-                 offline until they are copied from other brokers",
+                 offline until it returns or they are copied from other brokers",
                 gone.path.display()
             );
         }

@@ -69,6 +69,28 @@ fn a_partition_without_a_complete_replica_waits_for_its_files() {
 }
 
 #[test]
+fn replicas_that_all_skipped_journaled_records_elect_no_leader() {
+    let mut cluster = with_records(3);
+    for machine in 0..BROKERS {
+        let core = replica(&cluster, machine, TOPIC).0;
+        cluster
+            .universe
+            .run_until(machine, async move { core.shard.checkpointer().checkpoint_both().await.unwrap() });
+    }
+    assert_eq!(cluster.produce(TOPIC, "only in the journals"), Some(3));
+    for (from, to) in [("topics", "moved"), ("moved", "topics")] {
+        (0..BROKERS).for_each(|machine| cluster.kill(machine));
+        for machine in 0..BROKERS {
+            cluster.universe.machine(machine).remove_file(to);
+            rename(&cluster, machine, from, to);
+        }
+        cluster.start_all();
+        cluster.universe.pass(WHOLE);
+        assert_eq!(cluster.leader(TOPIC), None, "after the move to {to}");
+    }
+}
+
+#[test]
 fn a_standalone_broker_does_not_present_an_incomplete_partition_as_empty() {
     let mut cluster = Cluster::found(1, 0, BROKERS);
     let start = |cluster: &mut Cluster| {
