@@ -316,6 +316,16 @@ impl JournalRing {
         std::mem::take(&mut self.deletable)
     }
 
+    /// Like [`Self::take_deletable`], but leaves one file on disk until there is another. Without a current inventory,
+    /// startup cannot tell a shard without journal files from one that lost them.
+    pub fn take_deletable_except_last(&mut self) -> Vec<JournalFile> {
+        let mut files = self.take_deletable();
+        if self.members().next().is_none() && self.failed.is_empty() && self.held.is_empty() {
+            self.deletable.extend(files.pop());
+        }
+        files
+    }
+
     /// Frees every sealed file whose frames are all at or below `covered`, the sequence number of the last checkpointed
     /// frame.
     pub fn trim(&mut self, covered: u64) {

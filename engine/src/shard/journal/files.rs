@@ -198,7 +198,10 @@ impl<D: Disk> Journal<D> {
 
     /// Deletes failed and surplus journal files whose frames are no longer needed.
     pub(in crate::shard) async fn remove_failed_journals(&self) {
-        let obsolete = Lane::ALL.map(|lane| self.state_mut(lane).ring.take_deletable());
+        let obsolete = Lane::ALL.map(|lane| match lane {
+            Lane::Durable => self.state_mut(lane).ring.take_deletable_except_last(),
+            Lane::Relaxed => self.state_mut(lane).ring.take_deletable(),
+        });
         for file in obsolete.into_iter().flatten() {
             self.state_mut(file.lane()).files.remove(&file.number);
             let name = FileName::core_dir(self.env.core).join(file_name(file.number));
