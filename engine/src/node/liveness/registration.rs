@@ -47,8 +47,8 @@ impl<R: Runtime> BrokerLiveness<R> {
         tracing::error!(
             partitions,
             "partition {topic}/{partition} is offline because neither {} nor another broker is known to have all its \
-             records. If a disk was not mounted, or was restored from a copy, restart its broker with the current disk. \
-             To accept the loss instead, run `ringlog partition elect {topic} --partition {partition} --unclean`",
+             records. If a disk was not mounted, or the directory or its meta/ was restored from a copy, restart the broker \
+             with the current files (this needs metadata version 8). To accept the loss instead, run `ringlog partition elect {topic} --partition {partition} --unclean`",
             node.data_dir
         );
     }
