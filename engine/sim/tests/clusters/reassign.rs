@@ -155,11 +155,9 @@ fn a_move_comes_to_its_end_whoever_dies_on_the_way() {
 
 #[test]
 fn where_groups_live_gets_its_replicas_as_brokers_come() {
-    let mut cluster = Cluster::start(3);
-    let away = cluster.universe.random(|r| r.index(BROKERS));
-    cluster.kill(away);
+    let mut cluster = Cluster::found(3, 2, BROKERS);
     cluster.universe.pass(SETTLED);
-    let here = (away + 1) % BROKERS;
+    let here = 0;
     cluster.ask(here, async |connection| {
         let request = find_coordinator::Request { coordinator_keys: vec!["group"], ..Default::default() };
         connection.call(4, &request).await.expect("an answer");
@@ -171,6 +169,7 @@ fn where_groups_live_gets_its_replicas_as_brokers_come() {
         counts.collect::<std::collections::BTreeSet<_>>().into_iter().collect::<Vec<_>>()
     };
     assert_eq!(replicas(&cluster), [(2, 2)]);
+    cluster.give_directory(2);
     cluster.start_all();
     cluster.universe.pass(Duration::from_secs(60));
     assert_eq!(replicas(&cluster), [(3, 3)]);
