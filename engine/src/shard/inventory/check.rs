@@ -111,7 +111,7 @@ pub async fn reset_inventory<D: Disk>(disk: &D) -> Result<(), RecoveryError> {
         let Some(checkpoint) = &newest.checkpoint else { continue };
         let covered = CheckpointCoverage::of(checkpoint, false).up_to;
         let inventory = ShardInventory { checkpoint: version_of(newest), covered, journals: Vec::new() };
-        disk.replace(&inventory_file(core), inventory.encode()).await?;
+        disk.replace(&inventory_file(core), inventory.encode(Vec::new())).await?;
     }
     Ok(())
 }

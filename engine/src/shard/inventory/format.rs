@@ -118,7 +118,8 @@ impl ShardInventory {
         Some(LanePosition { included, next_sequence: included + 1, incarnation })
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
+    /// Encodes the inventory in the memory of `out`.
+    pub(super) fn encode(&self, mut out: Vec<u8>) -> Vec<u8> {
         let header = Header {
             magic: MAGIC,
             crc: U32::ZERO,
@@ -127,7 +128,8 @@ impl ShardInventory {
             covered: self.covered.0.map(U64::new),
             journals: (self.journals.len() as u32).into(),
         };
-        let mut out = header.as_bytes().to_vec();
+        out.clear();
+        out.extend(header.as_bytes());
         for file in &self.journals {
             let record = JournalRecord {
                 number: file.number.into(),

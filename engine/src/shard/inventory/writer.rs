@@ -4,11 +4,13 @@ use std::cell::{Cell, RefCell};
 
 use super::format::{ShardInventory, inventory_dir, inventory_file};
 use crate::base::{CoreId, Signal};
-use crate::io::{Disk, DiskResult, Open, write_again};
+use crate::io::{Disk, DiskResult, FileName, Open, write_again};
 
 /// A shard's inventory in memory, and the writes that make it durable.
 pub(crate) struct InventoryWriter {
-    core: CoreId,
+    name: FileName,
+    /// Reused, because the commit path saves the inventory and must not allocate.
+    buffer: Cell<Vec<u8>>,
     inventory: RefCell<ShardInventory>,
     is_name_durable: Cell<bool>,
     is_writing: Cell<bool>,
@@ -18,7 +20,8 @@ pub(crate) struct InventoryWriter {
 impl InventoryWriter {
     pub(crate) fn new(core: CoreId) -> InventoryWriter {
         InventoryWriter {
-            core,
+            name: inventory_file(core),
+            buffer: Cell::default(),
             inventory: RefCell::default(),
             is_name_durable: Cell::new(false),
             is_writing: Cell::new(false),
@@ -36,8 +39,7 @@ impl InventoryWriter {
         while self.is_writing.replace(true) {
             self.written.wait().await;
         }
-        // Boxed to keep the futures of the commit path small.
-        if let Err(error) = Box::pin(self.write(disk)).await {
+        if let Err(error) = self.write(disk).await {
             self.is_name_durable.set(false);
             tracing::warn!(%error, "failed to update the inventory; retrying after the next checkpoint");
         }
@@ -51,9 +53,10 @@ impl InventoryWriter {
         if !self.is_name_durable.get() {
             disk.make_dir(&inventory_dir()).await?;
         }
-        let file = disk.open(&inventory_file(self.core), Open::OrCreate).await?;
-        let bytes = self.inventory.borrow().encode();
+        let file = disk.open(&self.name, Open::OrCreate).await?;
+        let bytes = self.inventory.borrow().encode(self.buffer.take());
         write_again(disk, &file, 0, &bytes).await?;
+        self.buffer.set(bytes);
         if !self.is_name_durable.replace(true) {
             disk.sync_dir(&inventory_dir()).await?;
         }
