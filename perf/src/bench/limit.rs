@@ -3,15 +3,17 @@
 use std::fmt;
 use std::str::FromStr;
 
+use hdrhistogram::Histogram;
+
 use super::quantity::DurationArg;
 use crate::report::curve::CurveLimit;
-use crate::report::quantile::{LADDER, PercentileSpec};
+use crate::report::percentile::Percentile;
 
 /// The most that a percentile of the response time may be.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct LatencyLimit {
     /// The percentile.
-    pub rung: PercentileSpec,
+    pub percentile: Percentile,
     /// Microseconds.
     pub us: f64,
 }
@@ -20,8 +22,13 @@ impl LatencyLimit {
     /// The same as `curve.json` has it.
     #[must_use]
     pub fn facts(self) -> CurveLimit {
-        let percentile = self.rung.label.replace('.', "");
-        CurveLimit { percentile, label: self.to_string(), us: self.us }
+        CurveLimit { percentile: self.percentile.key(), label: self.to_string(), us: self.us }
+    }
+
+    /// Whether these latencies meet the limit; `None` if there are too few for the percentile.
+    #[must_use]
+    pub fn holds(self, histogram: &Histogram<u64>) -> Option<bool> {
+        self.percentile.us(histogram).map(|us| us <= self.us)
     }
 }
 
@@ -31,18 +38,15 @@ impl FromStr for LatencyLimit {
     fn from_str(text: &str) -> Result<LatencyLimit, String> {
         let wrong = || format!("{text:?} is not a limit; write p99.9=5ms");
         let (label, time) = text.split_once('=').ok_or_else(wrong)?;
-        let rung = LADDER.into_iter().find(|rung| rung.label == label.trim()).ok_or_else(|| {
-            let labels = LADDER.map(|rung| rung.label).join(", ");
-            format!("{label:?} is not a supported percentile; use one of {labels}")
-        })?;
+        let percentile = label.trim().parse()?;
         let us = time.trim_start_matches('<').parse::<DurationArg>()?.0.as_secs_f64() * 1e6;
-        if us > 0.0 { Ok(LatencyLimit { rung, us }) } else { Err(wrong()) }
+        if us > 0.0 { Ok(LatencyLimit { percentile, us }) } else { Err(wrong()) }
     }
 }
 
 impl fmt::Display for LatencyLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ≤ {} ms", self.rung.label, self.us / 1e3)
+        write!(f, "{} ≤ {} ms", self.percentile, self.us / 1e3)
     }
 }
 
@@ -51,12 +55,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_is_a_percentile_of_the_report_and_a_time() {
+    fn a_limit_is_any_percentile_and_a_time() {
         let limit: LatencyLimit = "p99.9=5ms".parse().expect("a limit");
-        assert_eq!((limit.rung.one_in, limit.us), (1_000, 5_000.0));
+        assert_eq!((limit.percentile.quantile(), limit.us), (0.999, 5_000.0));
+        assert_eq!("p95=5ms".parse::<LatencyLimit>().expect("a limit").to_string(), "p95 ≤ 5 ms");
         assert_eq!(limit.facts().percentile, "p999");
         assert_eq!(limit.to_string(), "p99.9 ≤ 5 ms");
-        for bad in ["p99.9", "p98=5ms", "p99=0ms", "p99=soon"] {
+        for bad in ["p99.9", "p0=5ms", "p99=0ms", "p99=soon"] {
             assert!(bad.parse::<LatencyLimit>().is_err(), "{bad}");
         }
     }

@@ -23,7 +23,7 @@ use crate::report::curve::{
 };
 use crate::report::data::CheckVerdict;
 use crate::report::json::RunReport;
-use crate::report::quantile::{P99, PercentileSpec, is_carried};
+use crate::report::quantile::{P99, PercentileSpec};
 use crate::report::validity::{self, InvalidRunAdvice};
 use crate::report::{Run, curve, terminal, units};
 
@@ -103,7 +103,7 @@ pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
 /// # Errors
 /// As [`search`].
 pub fn search_for(args: &BenchArgs) -> anyhow::Result<u8> {
-    let limit = LatencyLimit { rung: OMB_LIMIT, us: 1e6 };
+    let limit = LatencyLimit { percentile: OMB_LIMIT.into(), us: 1e6 };
     eprintln!(
         "note    producerRate 0: searching for the highest rate with {limit}; use `ringlog bench search` \
          to set another limit"
@@ -403,10 +403,7 @@ fn bound(run: &Run, outcome: &Outcome, limit: Option<LatencyLimit>) -> Option<Li
 impl LatencyLimit {
     /// Whether the percentile keeps the limit, or why not. Percentiles of few samples are not judged but in the whole.
     fn judge(self, histogram: &Histogram<u64>) -> Result<(), LimitingFactor> {
-        if !is_carried(histogram.len(), self.rung.one_in) {
-            return Err(LimitingFactor::Samples);
-        }
-        if histogram.value_at_quantile(self.rung.quantile) as f64 / 1e3 > self.us {
+        if !self.holds(histogram).ok_or(LimitingFactor::Samples)? {
             return Err(LimitingFactor::Latency);
         }
         Ok(())

@@ -125,6 +125,12 @@ impl RunReport {
         self.settings.iter().find(|setting| setting.name == name).map(|setting| setting.value.as_str())
     }
 
+    /// The CPU time of all brokers during the measurement; `None` unless it is known for each of them.
+    pub fn broker_cpu_seconds(&self) -> Option<f64> {
+        let remote = self.remote.as_ref().filter(|cluster| !cluster.brokers.is_empty());
+        self.broker.cpu_seconds.or_else(|| remote?.brokers.iter().map(|broker| broker.cpu_seconds).sum())
+    }
+
     /// What a passed data check proves about the records that were read. Share groups have no order.
     pub(super) fn verified_property(&self) -> &'static str {
         if self.share_groups.is_some() { "accepted unchanged" } else { "read back in order and unchanged" }
