@@ -83,6 +83,18 @@ pub struct LoadOptions {
     /// [default: one batch per request]
     #[arg(long, value_name = "SIZE")]
     pub request_size: Option<Bytes>,
+    /// Bytes of unsent batches that each producer may queue, like buffer.memory [default: 32MiB; more than 16 producers
+    /// share 512MiB]
+    #[arg(long, value_name = "SIZE")]
+    pub buffer_memory: Option<Bytes>,
+    /// Look for new leaders when a broker of a cluster has not responded for this long, like request.timeout.ms
+    /// [default: 30s]
+    #[arg(long, value_name = "TIME")]
+    pub request_timeout: Option<DurationArg>,
+    /// Give up a batch that is still waiting to be sent or retried after this long, like delivery.timeout.ms
+    /// [default: 120s]
+    #[arg(long, value_name = "TIME")]
+    pub delivery_timeout: Option<DurationArg>,
     /// Number of load generator threads on each host; auto uses the free CPUs [default: 1]
     #[arg(long, value_name = "N|auto")]
     pub threads: Option<ThreadsArg>,

@@ -12,8 +12,8 @@ use super::quantity::{AcksArg, Bytes, CodecArg, DurationArg, RatePlan, SettingAr
 use super::slo::Slo;
 use crate::load::access::ConnectionConfig;
 use crate::load::plan::{
-    Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Membership, Mode, Pace, Payload, Plan, QueueSettings, Stage,
-    TopicDurability,
+    Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Membership, Mode, Pace, Payload, Plan, ProducerLimits,
+    QueueSettings, Stage, TopicDurability,
 };
 use crate::load::schedule;
 use crate::load::warm::WarmRule;
@@ -132,6 +132,7 @@ pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> Resolve
     let mut plan = base_plan(&mut p, topic);
     (plan.pace, plan.stages) = pace(&mut p, plan.record_bytes_mean(), plan.duration);
     plan.idempotence = idempotence(&mut p, &plan, nodes);
+    plan.limits = producer_limits(&mut p, &plan);
     if !plan.existing_topic {
         plan.topic_configs = topic_configs(&mut p);
         plan.partitions = p.pick("partitions", |k| &k.partitions, || 6);
@@ -186,6 +187,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         batch_bytes: p.pick("batch-size", |k| &k.batch_size, || Bytes(16 << 10)).0 as usize,
         linger: p.pick("linger", |k| &k.linger, || DurationArg(Duration::ZERO)).0,
         request_bytes: p.maybe("request-size", |k| &k.request_size).map(|bytes| bytes.0 as usize),
+        limits: ProducerLimits::default(),
         producers: p.pick("producers", |k| &k.producers, || 4),
         consumers: match mode {
             Mode::Produce => 0,
@@ -216,6 +218,19 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         cpus: Vec::new(),
         worker: None,
     }
+}
+
+/// Each default timeout yields to the other timeout, so that either can be given alone.
+fn producer_limits(p: &mut OptionResolver<'_>, plan: &Plan) -> ProducerLimits {
+    let defaults = ProducerLimits::for_producers(plan.producers, plan.batch_bytes);
+    let buffer = p.pick("buffer-memory", |k| &k.buffer_memory, || Bytes(defaults.buffer_bytes as u64));
+    let given = p.flags.delivery_timeout.or(p.file.delivery_timeout);
+    let request_max = given.map_or(Duration::MAX, |delivery| delivery.0.saturating_sub(plan.linger));
+    let request = DurationArg(defaults.request_timeout.min(request_max));
+    let request_timeout = p.pick("request-timeout", |k| &k.request_timeout, || request).0;
+    let delivery = DurationArg(defaults.delivery_timeout.max(request_timeout.saturating_add(plan.linger)));
+    let delivery_timeout = p.pick("delivery-timeout", |k| &k.delivery_timeout, || delivery).0;
+    ProducerLimits { buffer_bytes: buffer.0 as usize, request_timeout, delivery_timeout }
 }
 
 fn preload_bytes(p: &mut OptionResolver<'_>, mode: Mode) -> u64 {

@@ -77,6 +77,7 @@ mod poll;
 mod prepare;
 mod produce_request;
 mod producer;
+mod producer_limits;
 mod progress;
 pub mod provision;
 pub(crate) mod random;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::access::ConnectionConfig;
 pub use super::keys::KeySpread;
+pub use super::producer_limits::ProducerLimits;
 pub use super::schedule::{Arrivals, Stage};
 pub use super::slice::Slice;
 pub use super::validate::PlanError;
@@ -372,6 +373,8 @@ pub struct Plan {
     pub linger: Duration,
     /// Kafka's `max.request.size`: a request carries batches of many partitions up to this size. `None` sends one batch each.
     pub request_bytes: Option<usize>,
+    /// The buffer size and timeouts of each producer.
+    pub limits: ProducerLimits,
     /// Producers, each with a connection per leader.
     pub producers: usize,
     /// Consumers of a group, each with a connection per leader; partitions are dealt to them in turn.

@@ -69,6 +69,12 @@ pub enum PlanError {
         RECORD_LOCK_DURATION.as_secs()
     )]
     ProcessingTime,
+    #[error("--buffer-memory must be at least --batch-size")]
+    BufferMemory,
+    #[error("--request-timeout must be at least 1 ms longer than --rtt, which is 0 by default")]
+    RequestTimeout,
+    #[error("--delivery-timeout must be at least --linger plus --request-timeout")]
+    DeliveryTimeout,
 }
 
 fn range(name: &'static str, got: usize, min: usize, max: usize) -> Result<(), PlanError> {
@@ -95,6 +101,7 @@ impl Plan {
         if self.rtt > RTT_MAX {
             return Err(PlanError::Rtt);
         }
+        self.check_limits()?;
         if self.duration < Duration::from_millis(1) {
             return Err(PlanError::NoWindow);
         }
@@ -133,6 +140,20 @@ impl Plan {
         range("--record-size", self.sizes.max, STAMP_BYTES, 64 << 20)?;
         range("--batch-size", self.batch_bytes, 1, 256 << 20)?;
         range("--request-size", self.request_bytes.unwrap_or(1), 1, 256 << 20)
+    }
+
+    fn check_limits(&self) -> Result<(), PlanError> {
+        let limits = self.limits;
+        let attempt = limits.request_timeout.max(Duration::from_millis(1));
+        if limits.buffer_bytes < self.batch_bytes {
+            Err(PlanError::BufferMemory)
+        } else if limits.delivery_timeout < self.linger.saturating_add(attempt) {
+            Err(PlanError::DeliveryTimeout)
+        } else if limits.request_timeout < self.rtt + Duration::from_millis(1) {
+            Err(PlanError::RequestTimeout)
+        } else {
+            Ok(())
+        }
     }
 
     fn check_counts(&self) -> Result<(), PlanError> {

@@ -114,6 +114,7 @@ fn plan(broker: &NullBroker) -> Plan {
         size_weights: Vec::new(),
         payload_pool: 1,
         request_bytes: None,
+        limits: Default::default(),
         membership: None,
         queue: None,
         threads: 1,
