@@ -6,6 +6,7 @@
 //! | `config` | Loads settings from files, the environment and flags |
 //! | `tls` | TLS sessions, key stores and token signing keys |
 //! | `cores` | Chooses the CPUs that the executors run on |
+//! | `cgroup` | Reads the container's limits and CPU throttling |
 //! | `runtime` | Gives the engine its executor, clocks and randomness |
 //! | `net` | Client connections and request framing |
 //! | `peer` | Inter-broker connections |
@@ -13,6 +14,7 @@
 //! | `start` | Startup and shutdown: opens the data directory, starts one executor per core and recovers the logs |
 
 pub mod admin;
+mod cgroup;
 pub mod config;
 pub mod cores;
 pub mod net;

@@ -10,6 +10,7 @@
 //! | `/histograms` | The histograms at full resolution, as an HdrHistogram interval log |
 //! | `/damage`, `/scrub`, `/clock` | Corrupt ranges, scrubber progress and clock status, one JSON object per line |
 //! | `/host` | Node id, cluster id, hardware and disk counters, as one JSON object |
+//! | `/stages` | Produce stage latencies, core stalls and CPU throttling, as one JSON object |
 //! | `POST /clock/accept` | Confirms that the wall clock is correct after a jump |
 //!
 //! Each core copies its statistics to the [`AdminState`] four times per second, so the admin threads never touch a
@@ -33,6 +34,7 @@ mod publisher;
 mod readiness;
 mod routes;
 mod scrape;
+mod stages;
 mod state;
 mod status;
 mod topics;

@@ -3,6 +3,8 @@
 use std::fmt::Write;
 use std::fs;
 
+use crate::cgroup::CgroupStats;
+
 /// Bytes of a page of memory, as `/proc` counts them.
 fn page_bytes() -> u64 {
     rustix::param::page_size() as u64
@@ -22,7 +24,7 @@ pub(super) fn render_io_backend(out: &mut String, backend: Option<&str>) {
     );
 }
 
-/// The `process_…` families and `ringlog_build_info`.
+/// The `process_…` and `ringlog_cgroup_…` families, and `ringlog_build_info`.
 pub(super) fn render(out: &mut String) {
     let _ = writeln!(
         out,
@@ -59,6 +61,17 @@ pub(super) fn render(out: &mut String) {
     if let Some(most) = rustix::process::getrlimit(rustix::process::Resource::Nofile).current {
         family("process_max_fds", "gauge", "Maximum number of open file descriptors.", most as f64);
     }
+    let cgroup = CgroupStats::read();
+    let doc = "Lowest CPU quota of the enclosing cgroups, in CPUs. 0 if there is none.";
+    family("ringlog_cgroup_cpu_limit_cores", "gauge", doc, cgroup.cpu_limit.unwrap_or(0.0));
+    let doc = "CPU quota periods in which the cgroup was runnable.";
+    family("ringlog_cgroup_cpu_periods_total", "counter", doc, cgroup.periods as f64);
+    let doc = "Periods in which an enclosing cgroup used up its CPU quota.";
+    family("ringlog_cgroup_cpu_throttled_periods_total", "counter", doc, cgroup.throttled_periods as f64);
+    let doc = "Time for which the enclosing cgroups were throttled, summed over CPUs.";
+    family("ringlog_cgroup_cpu_throttled_seconds_total", "counter", doc, cgroup.throttled_s);
+    let doc = "Lowest memory limit of the enclosing cgroups. 0 if there is none.";
+    family("ringlog_cgroup_memory_limit_bytes", "gauge", doc, cgroup.memory_limit_bytes.unwrap_or(0) as f64);
 }
 
 /// When the machine was started, seconds since the epoch.

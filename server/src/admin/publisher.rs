@@ -21,6 +21,9 @@ const PUBLISH_EVERY: Duration = Duration::from_millis(250);
 /// Keeps a scraper in a tight loop from occupying the cores.
 const SCRAPE_PAUSE: Duration = Duration::from_millis(50);
 
+/// A publication that is this late counts as a stall of the core. Less is ordinary scheduling jitter.
+const STALL_MIN: Duration = Duration::from_millis(10);
+
 /// Starts a core's tasks. A broker without an admin endpoint only responds to the status queries of other brokers.
 pub fn start_core_tasks(
     core: &Rc<Core>,
@@ -53,11 +56,13 @@ async fn publish(core: Rc<Core>, state: Arc<AdminState>, connections: impl Fn() 
         if let Some(acceptance) = acceptance {
             state.confirm_clock_acceptance(&core, acceptance);
         }
+        let (mut idle_since, mut idle_max) = (clock::monotonic(), PUBLISH_EVERY);
         if let Some(scrape) = scrape {
             let logs = core.topic_logs().await;
             let lag = core.groups.group_lag(&mut cache, |_, _| true).await;
             state.scrapes.complete(core.id, scrape, ScrapeResponse { lag, logs });
             completed = scrape;
+            (idle_since, idle_max) = (clock::monotonic(), SCRAPE_PAUSE + PUBLISH_EVERY);
             sleep(SCRAPE_PAUSE).await;
         }
         scrape = match select(pin!(state.scrapes.next(core.id, completed)), pin!(sleep(PUBLISH_EVERY))).await
@@ -65,5 +70,9 @@ async fn publish(core: Rc<Core>, state: Arc<AdminState>, connections: impl Fn() 
             Either::Left((scrape, _)) => Some(scrape),
             Either::Right(_) => None,
         };
+        let late = clock::monotonic().since(idle_since).saturating_sub(idle_max);
+        if late >= STALL_MIN {
+            state.add_stall(&core, late);
+        }
     }
 }

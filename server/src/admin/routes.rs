@@ -9,7 +9,7 @@ use super::http::{HttpRequest, HttpResponse, NOT_FOUND, OK, UNAVAILABLE};
 use super::state::AdminState;
 use super::{
     client_metrics, clock, core_metrics, corruption, group_metrics, health, histograms, log_dirs, pages,
-    process, topics,
+    process, stages, topics,
 };
 use crate::runtime::clock::now;
 
@@ -53,6 +53,7 @@ impl Routes {
             "/clock" => (OK, clock::lines(&state.read())),
             "/histograms" => (OK, histograms::render(&state.refresh().0)?),
             "/host" => (OK, self.host.render(state.cluster_id(), state.log_dirs())),
+            "/stages" => (OK, stages::render(self.host.node_id, state)),
             "/metrics" => (OK, metrics(state)),
             "/damage" => (OK, state.read().iter().map(|core| &*core.damage).collect()),
             "/scrub" => (OK, corruption::scrub_lines(&state.read())),
@@ -70,7 +71,7 @@ impl Routes {
             }
             _ => (
                 NOT_FOUND,
-                "not found; try /, /metrics, /health, /histograms, /host, /damage, /scrub or /clock\n"
+                "not found; try /, /metrics, /health, /histograms, /host, /stages, /damage, /scrub or /clock\n"
                     .to_owned(),
             ),
         };

@@ -1,7 +1,8 @@
 //! The state that the cores share with the admin threads.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use engine::base::{ClockReport, Instant};
 use engine::metadata::Position;
@@ -83,6 +84,7 @@ pub struct CoreReport {
 #[derive(Debug)]
 pub struct AdminState {
     cores: Vec<Mutex<CoreReport>>,
+    stalled_micros: Vec<AtomicU64>,
     pub(super) scrapes: ScrapeExchange,
     pub(super) status: StatusService,
     pub(super) readiness: Readiness,
@@ -99,6 +101,7 @@ impl AdminState {
     pub fn new(cores: usize, log_dirs: Vec<LogDir>) -> AdminState {
         AdminState {
             cores: (0..cores).map(|_| Mutex::default()).collect(),
+            stalled_micros: (0..cores).map(|_| AtomicU64::new(0)).collect(),
             scrapes: ScrapeExchange::new(cores),
             status: StatusService::default(),
             readiness: Readiness::default(),
@@ -171,6 +174,16 @@ impl AdminState {
             report.damage = corruption::lines(core).into();
         }
         core.clocks.with(|histograms| report.histograms.copy_from(histograms));
+    }
+
+    /// Records a time in which a core did not run its timers.
+    pub(super) fn add_stall(&self, core: &Core, stall: Duration) {
+        self.stalled_micros[usize::from(core.id.0)].fetch_add(stall.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// The sum of a core's stalls.
+    pub(super) fn stalled(&self, core: usize) -> Duration {
+        Duration::from_micros(self.stalled_micros[core].load(Ordering::Relaxed))
     }
 
     /// The number of a `POST /clock/accept` that this core has not applied yet.

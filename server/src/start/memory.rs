@@ -1,12 +1,7 @@
 //! How much memory this process may have, and what of the broker's sizes that leaves.
 //!
 //! A container sees the memory of its host in `/proc/meminfo` and is killed at the limit of its cgroup. So the
-//! limit is the lowest of the machine's memory and of every cgroup from the process's own to the top:
-//!
-//! | | mount in `/proc/self/mountinfo` | line in `/proc/self/cgroup` | file |
-//! |---|---|---|---|
-//! | v1 | type `cgroup` with option `memory` | `4:memory:/path` | `memory.limit_in_bytes` |
-//! | v2 | type `cgroup2` | `0::/path` | `memory.max`, a number or `max` |
+//! limit is the lowest of the machine's memory and of every cgroup from the process's own to the top.
 //!
 //! Of that limit these take at most so much, whatever is set:
 //!
@@ -20,9 +15,9 @@
 //! | requests above a quarter of `net.receive_bytes` that come at the same time | the same | four of the largest a core |
 
 use std::fs;
-use std::path::{Path, PathBuf};
 
 use super::error::StartError;
+use crate::cgroup::CgroupStats;
 use crate::config::Config;
 
 const MIB: u64 = 1024 * 1024;
@@ -46,47 +41,13 @@ const ROOMY_BYTES: u64 = 1024 * MIB;
 
 /// Bytes of memory that this process may have; `None` where nobody says.
 pub(super) fn limit() -> Option<u64> {
-    let read = |path: &Path| fs::read_to_string(path).ok();
-    let machine = read(Path::new("/proc/meminfo")).as_deref().and_then(machine_bytes);
-    let mounts = read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
-    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    let files = limit_files(&mounts, &groups).into_iter();
-    files.filter_map(|path| read(&path)?.trim().parse().ok()).chain(machine).min()
+    let machine = fs::read_to_string("/proc/meminfo").ok().as_deref().and_then(machine_bytes);
+    CgroupStats::read().memory_limit_bytes.into_iter().chain(machine).min()
 }
 
 fn machine_bytes(meminfo: &str) -> Option<u64> {
     let kib = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?.trim().strip_suffix("kB")?;
     kib.trim().parse::<u64>().ok().map(|kib| kib * 1024)
-}
-
-/// The files that hold the limits of a process with these mounts and groups.
-fn limit_files(mounts: &str, groups: &str) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    for mount in mounts.lines() {
-        let Some((place, how)) = mount.split_once(" - ") else { continue };
-        let place: Vec<&str> = place.split(' ').collect();
-        let how: Vec<&str> = how.split(' ').collect();
-        let (&[_, _, _, root, at, ..], &[kind, _, options, ..]) = (&place[..], &how[..]) else { continue };
-        let (file, is_ours): (&str, fn(&str) -> bool) = match kind {
-            "cgroup2" => ("memory.max", str::is_empty),
-            "cgroup" if options.split(',').any(|o| o == "memory") => {
-                ("memory.limit_in_bytes", |controllers| controllers.split(',').any(|c| c == "memory"))
-            }
-            _ => continue,
-        };
-        for group in groups.lines() {
-            let mut fields = group.splitn(3, ':').skip(1);
-            let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else { continue };
-            if !is_ours(controllers) {
-                continue;
-            }
-            // What is mounted may be a part of the tree, as in a container; a path outside it has no file here.
-            let path = Path::new(path).strip_prefix(root).unwrap_or(Path::new(""));
-            let inside = path.ancestors().map(|part| Path::new(at).join(part).join(file));
-            files.extend(inside);
-        }
-    }
-    files
 }
 
 /// What a limit leaves of sizes that are bounds.
@@ -159,40 +120,6 @@ pub(super) fn fit(config: &mut Config, cores: usize, limit: u64) -> Result<Memor
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn files(mounts: &str, groups: &str) -> Vec<String> {
-        limit_files(mounts, groups).iter().map(|path| path.display().to_string()).collect()
-    }
-
-    #[test]
-    fn every_group_above_the_process_is_asked() {
-        let v1 = "35 31 0:32 / /sys/fs/cgroup/memory rw,relatime - cgroup cgroup rw,memory\n\
-                  34 31 0:31 / /sys/fs/cgroup/cpuset rw - cgroup cgroup rw,cpuset\n";
-        let groups = "4:memory:/a/b\n3:cpuset:/c\n0::/\n";
-        assert_eq!(
-            files(v1, groups),
-            [
-                "/sys/fs/cgroup/memory/a/b/memory.limit_in_bytes",
-                "/sys/fs/cgroup/memory/a/memory.limit_in_bytes",
-                "/sys/fs/cgroup/memory/memory.limit_in_bytes"
-            ]
-        );
-        let v2 = "29 22 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
-        assert_eq!(
-            files(v2, "0::/s.slice/x\n"),
-            [
-                "/sys/fs/cgroup/s.slice/x/memory.max",
-                "/sys/fs/cgroup/s.slice/memory.max",
-                "/sys/fs/cgroup/memory.max"
-            ]
-        );
-    }
-
-    #[test]
-    fn a_container_that_sees_only_its_own_part_of_the_tree_is_asked_there() {
-        let v1 = "35 31 0:32 /docker/1f /sys/fs/cgroup/memory ro - cgroup cgroup rw,memory\n";
-        assert_eq!(files(v1, "4:memory:/docker/1f\n"), ["/sys/fs/cgroup/memory/memory.limit_in_bytes"]);
-    }
 
     #[test]
     fn sizes_follow_the_limit_and_a_pool_that_was_chosen_too_large_is_refused() {

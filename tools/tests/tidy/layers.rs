@@ -106,6 +106,7 @@ const ENGINE: &[Row] = &[
 
 /// `server/src`: hands alone. `net` knows frames and not Kafka, only `start` joins sockets, cores and pages.
 const SERVER: &[Row] = &[
+    row("cgroup", &[]),
     row("cores", &[]),
     row("config", &["cores"]),
     row("tls", &[]),
@@ -113,8 +114,8 @@ const SERVER: &[Row] = &[
     row("net", &["config", "tls", "runtime"]),
     // Its connections are sockets of `net` that say other things.
     row("peer", &["config", "tls", "runtime", "net"]),
-    row("admin", &["config", "tls", "runtime"]),
-    row("start", &["config", "cores", "tls", "runtime", "net", "peer", "admin"]),
+    row("admin", &["cgroup", "config", "tls", "runtime"]),
+    row("start", &["cgroup", "config", "cores", "tls", "runtime", "net", "peer", "admin"]),
 ];
 
 /// A piece of the house and the pieces of one other crate of ours that it may name.

@@ -188,7 +188,7 @@ impl ReportBuilder {
     }
 }
 
-fn latency_buckets(cores: &[CoreReport], stage: Stage) -> LatencyBuckets {
+pub(in crate::admin) fn latency_buckets(cores: &[CoreReport], stage: Stage) -> LatencyBuckets {
     let mut buckets = LatencyBuckets::new();
     for step in cores.iter().flat_map(|core| core.histograms.stages[stage as usize].iter_recorded()) {
         let micros = step.value_iterated_to().div_ceil(1000).max(1);

@@ -1,0 +1,173 @@
+//! Reads the limits and CPU throttling of this process's control groups.
+//!
+//! Every cgroup from the process's own up to the root of the visible hierarchy applies, so a limit is the lowest of them.
+//!
+//! | | Memory limit | CPU quota | Throttled time in `cpu.stat` |
+//! |---|---|---|---|
+//! | v1 | `memory.limit_in_bytes` | `cpu.cfs_quota_us`, `cpu.cfs_period_us` | `throttled_time`, in nanoseconds |
+//! | v2 | `memory.max` | `cpu.max` | `throttled_usec` |
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use serde::Serialize;
+
+/// Cgroup v1 reports the absence of a memory limit as a number close to `i64::MAX`.
+const UNLIMITED_BYTES_MIN: u64 = 1 << 62;
+
+/// The current limits and the cumulative throttling counters.
+#[derive(Clone, Copy, Default, PartialEq, Debug, Serialize)]
+pub(crate) struct CgroupStats {
+    /// The CPU quota, in CPUs.
+    pub(crate) cpu_limit: Option<f64>,
+    pub(crate) memory_limit_bytes: Option<u64>,
+    /// Quota periods in which the cgroup was runnable.
+    pub(crate) periods: u64,
+    pub(crate) throttled_periods: u64,
+    /// Summed over CPUs, so it can grow faster than real time.
+    pub(crate) throttled_s: f64,
+}
+
+impl CgroupStats {
+    /// Reads the current values. Limits and membership can change while the broker runs.
+    pub(crate) fn read() -> CgroupStats {
+        // A container host can have thousands of mounts.
+        static MOUNTS: LazyLock<String> = LazyLock::new(|| {
+            let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+            mounts.split_inclusive('\n').filter(|line| line.contains(" - cgroup")).collect()
+        });
+        let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        CgroupStats::parse(&MOUNTS, &groups, |path| fs::read_to_string(path).ok())
+    }
+
+    fn parse(mounts: &str, groups: &str, read: impl Fn(PathBuf) -> Option<String>) -> CgroupStats {
+        let memory_limits = directories(mounts, groups, "memory").into_iter().filter_map(|dir| {
+            let text = read(dir.join("memory.max")).or_else(|| read(dir.join("memory.limit_in_bytes")))?;
+            text.trim().parse::<u64>().ok().filter(|bytes| *bytes < UNLIMITED_BYTES_MIN)
+        });
+        let mut stats = CgroupStats { memory_limit_bytes: memory_limits.min(), ..CgroupStats::default() };
+        for dir in directories(mounts, groups, "cpu") {
+            let file = |name: &str| read(dir.join(name));
+            let v1 = || Some(format!("{} {}", file("cpu.cfs_quota_us")?, file("cpu.cfs_period_us")?));
+            let Some(quota) = file("cpu.max").or_else(v1) else { continue };
+            stats.cpu_limit = quota_cpus(&quota).into_iter().chain(stats.cpu_limit).reduce(f64::min);
+            stats.add_throttling(&file("cpu.stat").unwrap_or_default());
+        }
+        stats
+    }
+
+    /// Each level counts only the throttling that its own quota caused, while their periods run concurrently.
+    fn add_throttling(&mut self, cpu_stat: &str) {
+        for (name, value) in cpu_stat.lines().filter_map(|line| line.split_once(' ')) {
+            let value: u64 = value.parse().unwrap_or(0);
+            match name {
+                "nr_periods" => self.periods = self.periods.max(value),
+                "nr_throttled" => self.throttled_periods = self.throttled_periods.saturating_add(value),
+                "throttled_time" => self.throttled_s += value as f64 / 1e9,
+                "throttled_usec" => self.throttled_s += value as f64 / 1e6,
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Parses `QUOTA PERIOD`. The quota of an unlimited cgroup is `max` or -1.
+fn quota_cpus(text: &str) -> Option<f64> {
+    let mut numbers = text.split_whitespace().map(|word| word.parse::<f64>().ok().filter(|n| *n > 0.0));
+    Some(numbers.next()?? / numbers.next()??)
+}
+
+/// The directories that can hold the files of `controller`, given `/proc/self/mountinfo` and `/proc/self/cgroup`.
+fn directories(mounts: &str, groups: &str, controller: &str) -> Vec<PathBuf> {
+    let lists_controller = |list: &str| list.split(',').any(|name| name == controller);
+    let mut cgroups: Vec<(bool, PathBuf)> = Vec::new();
+    let mut directories = Vec::new();
+    for mount in mounts.lines() {
+        let Some((location, source)) = mount.split_once(" - ") else { continue };
+        let location: Vec<&str> = location.split(' ').collect();
+        let source: Vec<&str> = source.split(' ').collect();
+        let (&[_, _, _, root, at, ..], &[kind, _, options, ..]) = (&location[..], &source[..]) else {
+            continue;
+        };
+        let is_v2 = match kind {
+            "cgroup2" => true,
+            "cgroup" if lists_controller(options) => false,
+            _ => continue,
+        };
+        let mut memberships = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
+        let own = memberships.find(|(list, _)| if is_v2 { list.is_empty() } else { lists_controller(list) });
+        let Some((_, path)) = own else { continue };
+        // A container may have only its own subtree mounted.
+        for level in Path::new(path).strip_prefix(root).unwrap_or(Path::new("")).ancestors() {
+            // A hierarchy that is mounted twice must be counted once.
+            let cgroup = (is_v2, Path::new(root).join(level));
+            if !cgroups.contains(&cgroup) {
+                cgroups.push(cgroup);
+                directories.push(Path::new(at).join(level));
+            }
+        }
+    }
+    directories
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stats(mounts: &str, groups: &str, files: &[(&str, &str)]) -> CgroupStats {
+        CgroupStats::parse(mounts, groups, |path| {
+            files.iter().find(|(name, _)| Path::new(name) == path).map(|(_, text)| format!("{text}\n"))
+        })
+    }
+
+    const LIMITED: CgroupStats = CgroupStats {
+        cpu_limit: Some(0.5),
+        memory_limit_bytes: Some(4096),
+        periods: 20,
+        throttled_periods: 7,
+        throttled_s: 1.5,
+    };
+
+    #[test]
+    fn v1_limits_come_from_any_enclosing_cgroup() {
+        let mounts = "35 31 0:32 / /memory rw,relatime - cgroup cgroup rw,memory\n\
+                      34 31 0:31 / /cpuset rw - cgroup cgroup rw,cpuset\n\
+                      33 31 0:30 / /cpu rw - cgroup cgroup rw,cpu,cpuacct\n";
+        let groups = "4:memory:/a/b\n3:cpuset:/c\n2:cpu,cpuacct:/a/b\n0::/\n";
+        let files = [
+            ("/memory/a/b/memory.limit_in_bytes", "9223372036854771712"),
+            ("/cpu/a/b/cpu.cfs_quota_us", "-1"),
+            ("/cpu/a/b/cpu.cfs_period_us", "100000"),
+            ("/memory/memory.limit_in_bytes", "4096"),
+            ("/cpu/a/cpu.cfs_quota_us", "50000"),
+            ("/cpu/a/cpu.cfs_period_us", "100000"),
+            ("/cpu/a/cpu.stat", "nr_periods 20\nnr_throttled 7\nthrottled_time 1500000000"),
+        ];
+        assert_eq!(stats(mounts, groups, &files), LIMITED);
+        assert_eq!(stats(mounts, groups, &files[..3]), CgroupStats::default());
+    }
+
+    #[test]
+    fn v2_takes_the_lowest_limits_and_the_throttling_of_each_level_once() {
+        let mounts = "29 22 0:26 / /cg rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n".repeat(2);
+        let files = [
+            ("/cg/memory.max", "max"),
+            ("/cg/cpu.max", "max 100000"),
+            ("/cg/pod/memory.max", "8192"),
+            ("/cg/pod/cpu.max", "200000 100000"),
+            ("/cg/pod/cpu.stat", "usage_usec 9\nnr_periods 20\nnr_throttled 2\nthrottled_usec 500000"),
+            ("/cg/pod/x/memory.max", "4096"),
+            ("/cg/pod/x/cpu.max", "25000 50000"),
+            ("/cg/pod/x/cpu.stat", "nr_periods 18\nnr_throttled 5\nthrottled_usec 1000000"),
+        ];
+        assert_eq!(stats(&mounts, "0::/pod/x\n", &files), LIMITED);
+        assert_eq!(stats(&mounts, "0::/pod/x\n", &files[..2]), CgroupStats::default());
+    }
+
+    #[test]
+    fn a_container_reads_the_subtree_that_it_has_mounted() {
+        let mounts = "35 31 0:32 /docker/1f /memory ro - cgroup cgroup rw,memory\n";
+        assert_eq!(directories(mounts, "4:memory:/docker/1f\n", "memory"), [Path::new("/memory")]);
+    }
+}
