@@ -3,7 +3,7 @@
 use super::cpu_stats::CpuInterference;
 use super::resolve::{ResolvedLoad, load_settings};
 use super::slo::{self, Slo};
-use super::{BenchArgs, cluster, describe, outcome};
+use super::{BenchArgs, cluster, describe, outcome, tail};
 use crate::load::Outcome;
 use crate::load::plan::Plan;
 use crate::report::Run;
@@ -47,6 +47,10 @@ pub(super) fn description(
         produce: Default::default(),
         end_to_end_us: None,
         fetch_us: None,
+        per_broker: Vec::new(),
+        slowest_partitions: Vec::new(),
+        consumer_lag: None,
+        events: Vec::new(),
         validity: Default::default(),
         failover: None,
         transactions: None,
@@ -85,6 +89,7 @@ pub(super) fn measured(base: RunReport, plan: &Plan, outcome: &Outcome) -> Run {
     };
     document.load.max_records_per_s = outcome.max_records_per_s;
     outcome::fill(&mut document, outcome, plan);
+    tail::fill(&mut document, outcome, plan);
     Run { document, latency: outcome.measured.latency.clone(), intervals: outcome.measured.intervals.clone() }
 }
 

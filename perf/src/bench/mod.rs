@@ -30,7 +30,7 @@
 //! | `backlog` | The journal backlog from the same endpoint |
 //! | `io_backend` | The broker's I/O backend and its fallback warning |
 //! | `broker_events` | Times of segment rolls, checkpoints and other background work |
-//! | `outcome` | Converts measurements into report sections |
+//! | `outcome`, `tail` | Converts measurements into report sections |
 //! | `session` | Broker lifecycle and cleanup across one or more runs |
 //! | `slo` | Limits on report metrics (`--slo`) |
 //! | `sweep`, `limit` | `bench search` and `bench curve` |
@@ -89,6 +89,7 @@ pub mod slo;
 mod ssh_worker;
 mod stages;
 pub mod sweep;
+mod tail;
 mod target;
 mod watch;
 pub mod workload;

@@ -76,7 +76,7 @@ impl<'a> EventLoop<'a> {
         signals: &'a Signals,
     ) -> Result<EventLoop<'a>, LoadError> {
         Ok(EventLoop {
-            tally: RunCounters::new(run.id, &run.plan),
+            tally: RunCounters::new(&run),
             slice: run.plan.slice().split(thread, run.plan.threads),
             meter: UsageMeter::new(run.plan.slice().index, run.plan.cpus.get(thread).copied()),
             run,

@@ -14,6 +14,7 @@ impl EventLoop<'_> {
     pub(super) fn find_leaders(&mut self, now_ns: u64) -> Result<(), LoadError> {
         if !self.tally.strays.is_empty() {
             self.tally.strays.drain(..).for_each(|(partition, node)| self.run.leaders.lose(partition, node));
+            self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
             self.wake_all();
         }
         let since_ns = *self.missing_since_ns.get_or_insert(now_ns);
@@ -22,6 +23,7 @@ impl EventLoop<'_> {
             match found {
                 Ok(view) => {
                     self.run.leaders.learn(&view, now_ns);
+                    self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
                     self.missing_since_ns = Some(now_ns);
                     self.reconnect()?;
                     self.producers.iter_mut().for_each(|producer| producer.way.resume(now_ns));

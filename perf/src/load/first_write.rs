@@ -13,6 +13,7 @@ use super::LoadError;
 use super::batch_template::{BatchProducer, BatchTemplate, KEY_BYTES};
 use super::client::{Client, ClientError};
 use super::clock::{now_ns, wall_ms};
+use super::interval::Counts;
 use super::produce_request::{self, BatchResult};
 use super::run::{RunContext, RunCounters};
 use super::stamp::Stamp;
@@ -117,5 +118,6 @@ fn note(run: &RunContext, tally: &mut RunCounters, partition: usize, base_offset
     tally.ends[partition] = base_offset + 1;
     tally.records_sent += 1;
     tally.records_acked += 1;
+    tally.recorder.count(super::clock::now_ns(), Counts { records_in: 1, ..Counts::default() });
     tally.bytes_sent += (run.plan.sizes.max + if run.plan.keys > 0 { KEY_BYTES } else { 0 }) as u64;
 }

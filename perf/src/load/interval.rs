@@ -126,6 +126,10 @@ pub struct Counts {
     pub sends: u64,
     /// Sends later than planned by more than the allowance, although the connection was free.
     pub late_sends: u64,
+    /// Changes of the consumers' backlog that the record counts miss: positive for reads that bring a group no further,
+    /// and negative for records that expired unread.
+    #[serde(default)]
+    pub lag_correction: i64,
 }
 
 impl Counts {
@@ -139,6 +143,14 @@ impl Counts {
         self.bytes_caught_up += other.bytes_caught_up;
         self.sends += other.sends;
         self.late_sends += other.late_sends;
+        self.lag_correction += other.lag_correction;
+    }
+
+    /// How much the number of unread records grew, summed over `groups` that each read everything.
+    #[must_use]
+    pub fn backlog_growth(&self, groups: usize) -> i64 {
+        let due = self.records_in.saturating_mul(groups as u64);
+        self.lag_correction.saturating_add_unsigned(due).saturating_sub_unsigned(self.records_out)
     }
 }
 

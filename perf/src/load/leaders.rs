@@ -87,6 +87,16 @@ impl Leaders {
         self.of[partition]
     }
 
+    /// The node ID of each partition's leader.
+    pub(super) fn ids(&self) -> impl ExactSizeIterator<Item = Option<i32>> {
+        self.of.iter().map(|leader| leader.map(|node| self.nodes[node].0))
+    }
+
+    /// The node ID and address of each broker.
+    pub(super) fn brokers(&self) -> &[(i32, String)] {
+        &self.nodes
+    }
+
     /// The partitions that a broker leads.
     pub(super) fn led(&self, node: usize) -> &[usize] {
         &self.led[node]

@@ -11,6 +11,8 @@
 //! | `stamp` | The 24-byte prefix that identifies each record value |
 //! | `batch_template` | A record batch that is encoded once and patched for each send |
 //! | `clock`, `interval`, `recorder` | Time source, and counts and latency histograms per interval |
+//! | `breakdown` | Counts and latency per broker and per partition |
+//! | `leader_history`, `cluster_events` | The leader changes and rebalances that clients observed |
 //! | `check` | Detects lost, duplicate, reordered and corrupt records |
 //! | `access` | A client's TLS configuration and credentials |
 //! | `stream` | Plaintext or TLS byte stream |
@@ -48,11 +50,13 @@ pub mod access;
 mod accumulator;
 mod barrier;
 mod batch_template;
+pub mod breakdown;
 mod budget;
 mod buffers;
 pub mod check;
 pub mod client;
 pub mod clock;
+pub mod cluster_events;
 mod connect;
 mod consumer;
 mod coordinator;
@@ -67,6 +71,7 @@ pub mod histogram_serde;
 pub mod interval;
 mod keys;
 mod launch;
+mod leader_history;
 mod leaders;
 mod login;
 pub mod null;

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use super::LoadError;
+use super::breakdown::Breakdown;
 use super::check::DataCheckCounts;
 use super::clock::wall_ms;
+use super::cluster_events::EventLog;
 use super::group::GroupStats;
 use super::plan::{Pace, Plan, WORKERS_MAX};
 use super::progress::Progress;
@@ -30,6 +32,12 @@ pub struct Failover {
 pub struct Outcome {
     /// Figures of the window.
     pub measured: Measurements,
+    /// The same per broker and per partition.
+    pub breakdown: Breakdown,
+    /// Leader changes and rebalances within the window.
+    pub events: EventLog,
+    /// Unread records at the start of the window, summed over groups. It needs the counts of every worker.
+    pub start_backlog: Option<i64>,
     /// The transaction protocol, 1 or 2, and the commits within the window.
     pub transactions: Option<(u8, Commits)>,
     /// Present with real consumer groups.
@@ -97,6 +105,9 @@ impl Outcome {
             |SliceFailure { message, is_connection }| LoadError::Reported { message, is_connection };
         Outcome {
             measured: Measurements::of(result.timeline.intervals().collect()),
+            breakdown: totals.breakdown,
+            events: totals.events,
+            start_backlog: totals.start_backlog.filter(|_| all_slices),
             transactions: totals.transactions,
             groups: totals.groups,
             share_groups: totals.share_groups,

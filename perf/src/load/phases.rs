@@ -17,6 +17,7 @@ use super::plan::{Acks, Mode, Plan, RECORD_LOCK_DURATION, StartAt};
 use super::producer::Producer;
 use super::progress::Phase;
 use super::slice_result::SliceResult;
+use super::totals::Totals;
 use super::warm::{self, WarmEnd, WarmRule};
 
 /// Consumers per worker that read everything back. Workers must agree on it without knowing each other's thread counts.
@@ -316,7 +317,10 @@ impl<'a> LoadPhases<'a> {
         leave_groups(&self.event_loop.consumers, &self.event_loop.run);
         let EventLoop { run, tally, meter, .. } = &self.event_loop;
         SliceResult {
-            totals: tally.totals(run, meter.usage()),
+            totals: Totals {
+                breakdown: tally.recorder.breakdown().with_topics(&run.topics),
+                ..tally.totals(run, meter.usage())
+            },
             evidence: Some(tally.checker.evidence(&tally.ledgers, self.read_end)),
             interrupted,
             budget_spent: self.is_budget_spent(),

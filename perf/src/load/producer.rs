@@ -443,8 +443,8 @@ impl Producer {
             counts.bytes_in = batches.iter().map(|batch| batch.bytes).sum();
             tally.records_acked += counts.records_in;
         }
+        tally.recorder.count_records(batches[0].partition, delay.end, counts);
         self.way.send(node, run, tally, batches)?;
-        tally.recorder.count(delay.end, counts);
         Ok(())
     }
 
@@ -494,7 +494,7 @@ impl Producer {
             tally.recorder.latency(LatencyKind::Response, planned_ns, planned_ns, now_ns);
         };
         for (partition, open) in self.open.into_batches() {
-            open.planned.iter().for_each(|&planned_ns| unsent(tally, planned_ns));
+            tally.recorder.batch_latency(partition, &open.planned, 0, now_ns);
             let ledger = tally.ledger(partition, self.index);
             ledger.next += open.template.count() as u64;
             ledger.unsure.insert(open.first_sequence..ledger.next);

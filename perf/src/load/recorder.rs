@@ -4,10 +4,18 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
+use super::breakdown::{Breakdown, PartitionSamples};
+use super::cluster_events::{ClusterEvent, EventLog};
 use super::interval::{Counts, Interval, LATENCY_NS_MAX, LatencyKind, LatencySet, latency_histogram};
+use super::leader_history::LeaderHistory;
+use super::leaders::Leaders;
 
 fn record(histogram: &mut Histogram<u64>, value: u64) {
     histogram.record(value).expect("a growing histogram takes an hour");
+}
+
+fn elapsed(from_ns: u64, now_ns: u64) -> u64 {
+    now_ns.saturating_sub(from_ns).min(LATENCY_NS_MAX)
 }
 
 /// Collects samples while the window is open, and cuts it into intervals.
@@ -21,6 +29,13 @@ pub struct Recorder {
     /// Of any time, the warm-up too: for the live line.
     live: Counts,
     live_response: Histogram<u64>,
+    /// Measured response times that have yet to be added to `current` and `live_response`. Adding them in bulk saves a
+    /// histogram update per record.
+    recent_response: Histogram<u64>,
+    before_window: Counts,
+    leaders: LeaderHistory,
+    breakdown: Breakdown,
+    events: EventLog,
 }
 
 impl Recorder {
@@ -36,6 +51,11 @@ impl Recorder {
             intervals: Vec::new(),
             live: Counts::default(),
             live_response: latency_histogram(),
+            recent_response: latency_histogram(),
+            before_window: Counts::default(),
+            leaders: LeaderHistory::default(),
+            breakdown: Breakdown::default(),
+            events: EventLog::default(),
         }
     }
 
@@ -47,13 +67,53 @@ impl Recorder {
     /// Takes a latency that ended at `now_ns` and belongs to work planned at `planned_ns`: only work
     /// planned within the window counts, however late it ends. In a closed loop the plan is the send.
     pub fn latency(&mut self, clock: LatencyKind, planned_ns: u64, from_ns: u64, now_ns: u64) {
-        let value = now_ns.saturating_sub(from_ns).min(LATENCY_NS_MAX);
-        if clock == LatencyKind::Response {
-            record(&mut self.live_response, value);
+        let histogram = match (clock, self.window.contains(&planned_ns)) {
+            (LatencyKind::Response, true) => &mut self.recent_response,
+            (LatencyKind::Response, false) => &mut self.live_response,
+            (_, true) => self.current.latency.of_mut(clock),
+            (_, false) => return,
+        };
+        record(histogram, elapsed(from_ns, now_ns));
+    }
+
+    /// Like [`Recorder::latency`], for a request that was sent to the leader of `partition`.
+    pub(super) fn request_latency(
+        &mut self,
+        partition: usize,
+        clock: LatencyKind,
+        planned_ns: u64,
+        sent_ns: u64,
+        now_ns: u64,
+    ) {
+        self.latency(clock, planned_ns, sent_ns, now_ns);
+        if self.measures(planned_ns) {
+            let broker = self.breakdown.broker(self.leaders.leader_at(partition, sent_ns));
+            record(broker.latency.of_mut(clock), elapsed(sent_ns, now_ns));
         }
-        if self.window.contains(&planned_ns) {
-            record(self.current.latency.of_mut(clock), value);
+    }
+
+    /// Records the response times of a batch whose records were scheduled at `planned`. They count for the leader at that
+    /// time, so that a failover does not make the successor look slow.
+    ///
+    /// In a closed loop, `planned` is empty and the batch is one sample of its partition, unless `sent_ns` is 0.
+    pub(super) fn batch_latency(&mut self, partition: usize, planned: &[u64], sent_ns: u64, now_ns: u64) {
+        let broker = self.leaders.leader_at(partition, planned.first().copied().unwrap_or(sent_ns));
+        let mut samples = PartitionSamples { broker, ..PartitionSamples::default() };
+        let of_broker = self.breakdown.broker(broker).latency.of_mut(LatencyKind::Response);
+        for planned_ns in planned {
+            let value = elapsed(*planned_ns, now_ns);
+            if self.window.contains(planned_ns) {
+                record(&mut self.recent_response, value);
+                record(of_broker, value);
+                samples.record(value);
+            } else {
+                record(&mut self.live_response, value);
+            }
         }
+        if planned.is_empty() && (1..self.window.end).contains(&sent_ns) && now_ns >= self.window.start {
+            samples.record(elapsed(sent_ns, now_ns));
+        }
+        self.breakdown.partitions[partition].add(&samples);
     }
 
     /// Takes counts of something that happened at `now_ns`.
@@ -61,7 +121,53 @@ impl Recorder {
         self.live.add(&counts);
         if self.window.contains(&now_ns) {
             self.current.counts.add(&counts);
+        } else if now_ns < self.window.start {
+            self.before_window.add(&counts);
         }
+    }
+
+    /// Like [`Recorder::count`], for records that the leader of `partition` acknowledged or delivered.
+    pub(super) fn count_records(&mut self, partition: usize, now_ns: u64, counts: Counts) {
+        self.count(now_ns, counts);
+        if self.measures(now_ns) {
+            self.breakdown.broker(self.leaders.leader_at(partition, now_ns)).counts.add(&counts);
+        }
+    }
+
+    /// See [`Counts::lag_correction`].
+    pub(super) fn correct_lag(&mut self, now_ns: u64, lag_correction: i64) {
+        self.count(now_ns, Counts { lag_correction, ..Counts::default() });
+    }
+
+    /// Must be called before any partition is measured, and whenever `leaders` has changed.
+    pub(super) fn observe_leaders(&mut self, leaders: &Leaders, now_ns: u64) {
+        for (id, address) in leaders.brokers() {
+            self.breakdown.broker(*id).address.clone_from(address);
+        }
+        self.breakdown.partitions.resize_with(leaders.ids().len(), Default::default);
+        for event in self.leaders.observe(leaders.ids(), now_ns) {
+            self.events.record(event, &self.window);
+        }
+    }
+
+    /// Notes that a group member got a new assignment, whose partitions were not read since `paused_ns`.
+    pub(super) fn rebalanced(&mut self, paused_ns: u64, now_ns: u64) {
+        self.events.record(ClusterEvent::rebalance(paused_ns.min(now_ns)..now_ns), &self.window);
+    }
+
+    /// The events so far, including partitions that have no leader at `now_ns`.
+    pub(super) fn events(&self, now_ns: u64) -> EventLog {
+        let mut events = self.events.clone();
+        self.leaders.unresolved(now_ns).into_iter().for_each(|event| events.record(event, &self.window));
+        events
+    }
+
+    pub(super) fn breakdown(&self) -> &Breakdown {
+        &self.breakdown
+    }
+
+    pub(super) fn before_window(&self) -> Counts {
+        self.before_window
     }
 
     /// Whether what happens at `now_ns` counts.
@@ -88,7 +194,24 @@ impl Recorder {
         }
     }
 
+    fn flush_response(&mut self) {
+        if self.recent_response.is_empty() {
+            return;
+        }
+        let add =
+            |sum: &mut Histogram<u64>| sum.add(&self.recent_response).expect("the histogram grows as needed");
+        add(self.current.latency.of_mut(LatencyKind::Response));
+        if self.live_response.is_empty() {
+            // The usual case. It keeps the event loop's pause short.
+            std::mem::swap(&mut self.live_response, &mut self.recent_response);
+        } else {
+            add(&mut self.live_response);
+            self.recent_response.reset();
+        }
+    }
+
     fn close(&mut self, at_ns: u64) {
+        self.flush_response();
         self.current.start = Duration::from_nanos(self.cut_ns - self.window.start);
         self.current.length = Duration::from_nanos(at_ns - self.cut_ns);
         self.intervals.push(std::mem::take(&mut self.current));
@@ -97,6 +220,7 @@ impl Recorder {
 
     /// What happened since the last call, warm-up included, with the response times in it.
     pub fn live(&mut self) -> (Counts, Histogram<u64>) {
+        self.flush_response();
         let taken = (std::mem::take(&mut self.live), self.live_response.clone());
         self.live_response.reset();
         taken
@@ -233,6 +357,22 @@ mod tests {
         let lengths: Vec<u128> = measured.intervals.iter().map(|i| i.length.as_millis()).collect();
         assert_eq!(lengths, [1_000, 1_000, 1_000, 500]);
         assert_eq!(measured.intervals.iter().map(|i| i.counts.records_in).sum::<u64>(), 3_500);
+    }
+
+    #[test]
+    fn each_response_is_in_one_live_report_and_one_interval() {
+        let (mut recorder, mut live) = (Recorder::new(500 * MS, 2_500 * MS, SECOND), Vec::new());
+        for i in 1..=2_800 {
+            recorder.cut(i * MS + 1);
+            recorder.latency(LatencyKind::Response, i * MS, i * MS, i * MS + 1);
+            if i % 700 == 0 {
+                live.push(recorder.live().1.len());
+            }
+        }
+        let intervals = recorder.finish(3_000 * MS).intervals;
+        let samples =
+            intervals.iter().filter_map(|i| i.latency.of(LatencyKind::Response)).map(Histogram::len);
+        assert_eq!((live, samples.collect()), (vec![700; 4], vec![1_000; 2]));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::clock::CommonClock;
 use super::group::GroupStats;
 use super::keys::Keys;
 use super::leaders::Leaders;
-use super::plan::{Pace, Plan};
+use super::plan::{Mode, Pace, Plan};
 use super::recorder::{Commits, Recorder};
 use super::share::ShareStats;
 use super::topics::{Topics, TopicsView};
@@ -167,9 +167,12 @@ pub(super) struct RunCounters {
 }
 
 impl RunCounters {
-    pub(super) fn new(run_id: u32, plan: &Plan) -> RunCounters {
+    pub(super) fn new(run: &RunContext) -> RunCounters {
+        let (run_id, plan) = (run.id, &run.plan);
+        let mut recorder = Recorder::new(u64::MAX, u64::MAX, plan.interval);
+        recorder.observe_leaders(&run.leaders, 0);
         RunCounters {
-            recorder: Recorder::new(u64::MAX, u64::MAX, plan.interval),
+            recorder,
             commits: Commits::new(),
             group_stats: GroupStats::default(),
             share_stats: ShareStats::default(),
@@ -223,7 +226,14 @@ impl RunCounters {
             threads: vec![usage],
             setup: self.setup,
             max_records_per_s: self.max_records_per_s,
+            breakdown: self.recorder.breakdown().without_partitions(),
+            events: self.recorder.events(super::clock::now_ns()),
+            start_backlog: (run.plan.mode == Mode::Both).then(|| self.start_backlog(run.plan.groups)),
         }
+    }
+
+    fn start_backlog(&self, groups: usize) -> i64 {
+        self.recorder.before_window().backlog_growth(groups) - self.records_skipped as i64 * groups as i64
     }
 
     pub(super) fn ledger(&mut self, partition: usize, producer: usize) -> &mut SentSequences {

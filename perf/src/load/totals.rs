@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::breakdown::Breakdown;
+use super::cluster_events::EventLog;
 use super::group::GroupStats;
 use super::recorder::Commits;
 use super::share::ShareStats;
@@ -61,6 +63,16 @@ pub struct Totals {
     pub setup: Option<SetupTimes>,
     /// The calibrated maximum of all slices together.
     pub max_records_per_s: Option<f64>,
+    /// The window per broker and per partition.
+    #[serde(default)]
+    pub breakdown: Breakdown,
+    /// Leader changes and rebalances within the window.
+    #[serde(default)]
+    pub events: EventLog,
+    /// Unread records at the start of the window, summed over groups; `None` unless consumers follow the producers. It is
+    /// negative for a slice that reads more than it writes.
+    #[serde(default)]
+    pub start_backlog: Option<i64>,
 }
 
 impl Totals {
@@ -86,6 +98,10 @@ impl Totals {
         if let Some(groups) = &other.share_groups {
             self.share_groups.get_or_insert_default().add(groups);
         }
+        self.breakdown.add(&other.breakdown);
+        self.events.add(&other.events);
+        self.start_backlog =
+            self.start_backlog.into_iter().chain(other.start_backlog).reduce(i64::saturating_add);
         self.threads.extend(&other.threads);
         self.started_unix_ms = self.started_unix_ms.or(other.started_unix_ms);
         self.setup = self.setup.or(other.setup);

@@ -16,10 +16,12 @@ use super::data::{
     LoadSettings, MachineFingerprint, Profile, Setting, SetupTimes, SloResult, Verdict, WarmUpFacts,
     displayed_durability,
 };
+use super::events::TimelineEvent;
 use super::generator::GeneratorFacts;
 use super::groups::ConsumerGroups;
 use super::quantile::{LADDER, carried_ns};
 use super::remote::RemoteCluster;
+use super::tail::{BrokerLoad, ConsumerLag, SlowPartition};
 use super::units;
 use crate::load::check::DataCheckCounts;
 use crate::load::share::ShareStats;
@@ -72,6 +74,18 @@ pub struct RunReport {
     pub end_to_end_us: Option<Percentiles>,
     /// Fetch request to its complete answer.
     pub fetch_us: Option<Percentiles>,
+    /// Load and latency by partition leader.
+    #[serde(default)]
+    pub per_broker: Vec<BrokerLoad>,
+    /// The partitions with the highest mean response time, slowest first.
+    #[serde(default)]
+    pub slowest_partitions: Vec<SlowPartition>,
+    /// `None` unless consumers followed the producers and every worker is included.
+    #[serde(default)]
+    pub consumer_lag: Option<ConsumerLag>,
+    /// The marks on the timeline, in order of time.
+    #[serde(default)]
+    pub events: Vec<TimelineEvent>,
     /// What was committed, and what that cost; `None` without transactions.
     #[serde(default)]
     pub transactions: Option<Transactions>,

@@ -50,6 +50,7 @@ impl Run {
         self.document.produce = Produce::of(&self.latency);
         self.document.end_to_end_us = Percentiles::of(self.latency.end_to_end.as_ref());
         self.document.fetch_us = Percentiles::of(self.latency.fetch.as_ref());
+        self.document.events.sort_by(|a, b| a.start_s.total_cmp(&b.start_s));
         self.document.intervals = self.intervals.iter().map(IntervalDocument::from).collect();
         self
     }

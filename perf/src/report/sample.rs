@@ -173,6 +173,10 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         produce: Produce::default(),
         end_to_end_us: None,
         fetch_us: None,
+        per_broker: Vec::new(),
+        slowest_partitions: Vec::new(),
+        consumer_lag: None,
+        events: Vec::new(),
         setup: SetupTimes { created_ms: 4.2, led_ms: 6.8, touched_ms: 9.1 },
         slo: vec![SloResult {
             key: "produce.response_us.p99".to_string(),

@@ -1,8 +1,13 @@
 //! A synthetic run of two workers against a remote cluster.
 
+use std::time::Duration;
+
+use super::events::{EventKind, TimelineEvent};
 use super::generator::{GeneratorFacts, GeneratorThread, WorkerFacts};
 use super::groups::ConsumerGroups;
+use super::json::{Produce, Rates};
 use super::remote::{RemoteBroker, RemoteCluster, TopicDurability};
+use super::tail::{BrokerLoad, ConsumerLag, SlowPartition};
 use super::{Run, sample};
 use crate::load::share::ShareStats;
 
@@ -69,5 +74,43 @@ pub fn run(seed: u64) -> Run {
         brokers: (1..=3).map(broker).collect(),
         notes: Vec::new(),
     });
+    add_tail(&mut run);
     run
+}
+
+/// A slow broker 2, whose partitions move during the run's stall.
+fn add_tail(Run { document: report, intervals, .. }: &mut Run) {
+    let rates = Rates::of(200_000, 200_000 << 10, Duration::from_secs(30));
+    let broker = |id| {
+        let latency = Some(sample::spread(if id == 2 { 620.0 } else { 340.0 }, rates.records));
+        BrokerLoad {
+            id,
+            address: format!("broker{id}:9092"),
+            throughput: rates,
+            throughput_read: Some(rates),
+            produce: Produce { response_us: latency, service_us: latency },
+            fetch_us: latency,
+        }
+    };
+    let partition = |partition| SlowPartition {
+        topic: "load-7".to_string(),
+        partition,
+        broker: 2,
+        samples: 1_875,
+        mean_us: 800.0 - 10.0 * partition as f64,
+        max_us: 12_400.0,
+    };
+    let event = |kind, start_s, length_s, label: &str| TimelineEvent {
+        kind,
+        start_s,
+        length_s,
+        label: label.to_string(),
+    };
+    report.per_broker = (1..=3).map(broker).collect();
+    report.slowest_partitions = [1, 4, 7].map(partition).into();
+    report.consumer_lag = Some(ConsumerLag::of(40, 1, intervals));
+    report.events.extend([
+        event(EventKind::LeaderChange, 11.1, 0.8, "2 partitions moved from broker 2 to brokers 1, 3"),
+        event(EventKind::Rebalance, 11.6, 0.012, "2 new member assignments"),
+    ]);
 }

@@ -8,11 +8,15 @@ use super::Run;
 use super::cluster::sentences;
 use super::data::{CheckVerdict, LatencySet, OTHERS_SHARE_MAX};
 use super::disk::per_s;
+use super::events::EventKind;
 use super::groups::{ConsumerGroups, share_sentence};
 use super::json::{Percentiles, RunReport, Transactions};
 use super::quantile::{LADDER, carried_ns};
 use super::remote::{RemoteBroker, RemoteCluster};
 use super::{terminal, units, validity};
+
+/// The brokers and events that the summary lists. The page has the others.
+const LISTED_MAX: usize = 5;
 
 /// Prints [`summary`] to standard output.
 pub fn print_summary(run: &Run) {
@@ -25,6 +29,7 @@ pub fn print_summary(run: &Run) {
 pub fn summary(run: &Run) -> String {
     let mut out = figures(run);
     let document = &run.document;
+    tail(&mut out, document);
     verdict(&mut out, document);
     generator(&mut out, document);
     remote(&mut out, document);
@@ -45,6 +50,7 @@ pub fn figures(run: &Run) -> String {
     let document = &run.document;
     table(&mut out, &run.latency);
     one_replica(&mut out, document);
+    slowest_brokers(&mut out, document);
     for (name, figures, meaning) in document.transactions.iter().flat_map(Transactions::rows) {
         row(&mut out, name, figures, meaning);
     }
@@ -118,6 +124,33 @@ fn one_replica(out: &mut String, document: &RunReport) {
     let both = document.cluster.as_ref().and_then(|cluster| cluster.replication.as_ref());
     let Some(figures) = both.and_then(|both| both.without.response_us) else { return };
     row(out, "1 replica", figures, "planned→acked without replication");
+}
+
+fn slowest_brokers(out: &mut String, document: &RunReport) {
+    if document.per_broker.len() < 2 {
+        return;
+    }
+    let mut brokers: Vec<_> =
+        document.per_broker.iter().filter_map(|b| Some((b, b.produce.response_us?))).collect();
+    brokers.sort_by(|(_, a), (_, b)| b.mean.total_cmp(&a.mean));
+    for (broker, response) in brokers.into_iter().take(LISTED_MAX) {
+        let rate = units::count(broker.throughput.records_per_s);
+        row(out, &format!("broker {}", broker.id), response, &format!("{rate} records/s"));
+    }
+}
+
+fn tail(out: &mut String, document: &RunReport) {
+    if let [slowest, _, ..] = &document.slowest_partitions[..] {
+        line(out, &format!("slowest partition: {}", slowest.sentence()));
+    }
+    if let Some(lag) = &document.consumer_lag {
+        line(out, &format!("total consumer lag: {}", lag.sentence()));
+    }
+    let mut events = document.events.iter().filter(|event| event.kind != EventKind::Command);
+    events.by_ref().take(LISTED_MAX).for_each(|event| line(out, &event.sentence()));
+    if let more @ 1.. = events.count() as u64 {
+        line(out, &format!("{} in the report", units::counted(more, "more event")));
+    }
 }
 
 fn row(out: &mut String, name: &str, figures: Percentiles, meaning: &str) {

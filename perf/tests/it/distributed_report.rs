@@ -42,6 +42,20 @@ fn each_caveat_appears_only_when_it_applies() {
 }
 
 #[test]
+fn the_tail_is_located_in_the_summary_and_on_the_page() {
+    let [summary, page] = outputs(&sample_distributed::run(7));
+    for expected in
+        ["load-7-1", "consumer lag", "2 partitions moved from broker 2", "2 new member assignments"]
+    {
+        assert!(summary.contains(expected) && page.contains(expected), "{expected}");
+    }
+    let first_broker = summary.lines().find(|line| line.starts_with(" broker ")).expect("a row");
+    assert!(first_broker.starts_with(" broker 2 "), "the slowest comes first: {summary}");
+    assert!(page.contains("per_broker.1.produce.response_us.p99") && page.contains("Latency distribution"));
+    assert_eq!(page.matches(" · leader change</tspan>").count(), 6, "four panels and two heat maps");
+}
+
+#[test]
 fn a_share_group_run_makes_no_claim_about_order() {
     let mut run = sample_distributed::run(7);
     assert!(outputs(&run).iter().all(|text| text.contains("order not checked")));
@@ -67,6 +81,11 @@ fn a_large_cluster_with_markup_in_its_texts_gives_a_safe_page() {
     cluster.brokers = (0..300).map(broker).collect();
     cluster.cluster_id = Some(markup.clone());
     report.generator.workers[0].host.clone_from(&markup);
+    report.per_broker[0].address.clone_from(&markup);
+    report.per_broker = vec![report.per_broker[0].clone(); 300];
+    report.slowest_partitions[0].topic.clone_from(&markup);
+    report.events.iter_mut().for_each(|event| event.label.clone_from(&markup));
+    report.events = report.events.iter().cycle().take(5_000).cloned().collect();
     report.partial_reasons.push(markup);
     let [summary, page] = outputs(&run);
     assert!(!summary.contains('\u{1b}') && !page.contains("<img"));
@@ -95,6 +114,10 @@ fn a_report_without_these_keys_is_read() {
         "/consumer_groups",
         "/share_groups",
         "/remote",
+        "/per_broker",
+        "/slowest_partitions",
+        "/consumer_lag",
+        "/events",
         "/load/topics",
         "/check/unchecked",
         "/check/redelivered",

@@ -9,6 +9,7 @@ use perf::load::client::Client;
 use perf::load::group::leave;
 use perf::load::group::requests::MemberIdentity;
 use perf::load::plan::GroupProtocol;
+use perf::report::events::EventKind;
 use perf::report::json::RunReport;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -102,6 +103,7 @@ fn evicted_members_rejoin_and_their_redeliveries_are_not_duplicates() {
 
         let report = bench.report(&out);
         let (found, measured) = (report.check.found, report.consumer_groups.expect("group figures"));
+        assert!(report.events.iter().any(|event| event.kind == EventKind::Rebalance), "{protocol}");
         assert!(found.clean() && found.redelivered > 0, "{protocol}: {found:?}");
         assert!(
             measured.rebalance_pause_us.is_some()
@@ -129,4 +131,20 @@ fn share_groups_accept_every_record_and_count_redeliveries() {
         (2 * check.sent, stats.released, 2)
     );
     assert!(groups(&address, "list").is_empty());
+}
+
+#[test]
+fn slow_queue_workers_build_up_lag() {
+    let dir = directory();
+    let (_broker, address) = start_broker();
+    let out = dir.path().join("share");
+    let report =
+        Bench::start(&address, "share", &out, "--duration 500ms --processing-time 25ms").report(&out);
+    let (lag, read) = (report.consumer_lag.expect("lag"), report.throughput_read.expect("consumers"));
+    // Before the load, one record is written to each of the four partitions.
+    assert_eq!(
+        (lag.start_records, lag.end_records),
+        (4, (4 + report.throughput.records).saturating_sub(read.records))
+    );
+    assert_eq!(report.per_broker[0].throughput_read, Some(read));
 }

@@ -234,7 +234,7 @@ impl Fetcher {
                 match data.error_code {
                     ErrorCode::None => {
                         let before = position.offset;
-                        records.read(data.records.as_bytes().unwrap_or_default(), position, tally);
+                        records.read(handle.0, data.records.as_bytes().unwrap_or_default(), position, tally);
                         effects.advanced |= position.offset != before;
                         if samples_lag {
                             tally.group_stats.record_lag(data.high_watermark, before);
@@ -272,6 +272,9 @@ impl Fetcher {
                 let Some(position) = positions.get_mut(handle) else { continue };
                 match start.error_code {
                     ErrorCode::None if start.offset >= position.offset => {
+                        if self.role == Role::Tail {
+                            tally.recorder.correct_lag(now_ns(), position.offset - start.offset);
+                        }
                         tally.checker.skip_to(position.session, start.offset.min(position.until));
                         (position.offset, effects.advanced) = (start.offset, true);
                     }

@@ -136,9 +136,10 @@ impl RecordSource for LogSource {
         tally: &mut RunCounters,
     ) -> Result<(), LoadError> {
         let fetcher = self.fetchers.get_mut(&node).expect("the node is connected");
+        let read_before = tally.checker.records_read();
         let effects = fetcher.receive(frame, &mut self.positions, run, tally)?;
         if let Some(member) = self.member.as_mut().filter(|_| effects.advanced) {
-            member.on_progress(clock::now_ns());
+            member.on_progress(tally.checker.records_read() - read_before, clock::now_ns());
         }
         for handle in effects.moved {
             self.positions.unroute(handle);

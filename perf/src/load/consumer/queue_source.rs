@@ -95,9 +95,14 @@ impl RecordSource for QueueSource {
             .fold(self.member.next_due_ns(now_ns), u64::min)
     }
 
-    fn tick(&mut self, run: &RunContext, _: &mut RunCounters, now_ns: u64) -> Result<(), LoadError> {
+    fn tick(&mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64) -> Result<(), LoadError> {
         self.fetchers.values_mut().for_each(|fetcher| fetcher.tick(now_ns));
-        self.member.tick(run, now_ns)
+        let assignments = self.member.membership().assignments();
+        self.member.tick(run, now_ns)?;
+        if self.member.membership().assignments() != assignments {
+            tally.recorder.rebalanced(now_ns, now_ns);
+        }
+        Ok(())
     }
 
     fn sent_ns(&self, node: usize) -> Option<u64> {

@@ -5,6 +5,7 @@ use uuid::Uuid;
 use wire::share_fetch::PartitionData;
 
 use crate::load::check::{Acceptance, QueueId, ReaderGroup, SequenceSet};
+use crate::load::clock;
 use crate::load::interval::{Counts, LatencyKind};
 use crate::load::plan::QueueSettings;
 use crate::load::run::{RunContext, RunCounters};
@@ -13,7 +14,7 @@ use crate::load::share::{AcknowledgeType, Acknowledgements, CorruptBatch, for_ea
 /// Accepted records of one partition that await the broker's confirmation.
 #[derive(Debug)]
 pub(super) struct AcceptedRecords {
-    flat: usize,
+    pub(super) flat: usize,
     queue: QueueId,
     offsets: SequenceSet,
 }
@@ -25,6 +26,10 @@ impl AcceptedRecords {
 
     pub(super) fn settle(self, acceptance: Acceptance, tally: &mut RunCounters) {
         tally.checker.accept(self.queue, &self.offsets, acceptance);
+        if matches!(acceptance, Acceptance::Refused) {
+            // The broker delivers these records again.
+            tally.recorder.correct_lag(clock::now_ns(), self.offsets.count() as i64);
+        }
         match acceptance {
             Acceptance::Confirmed => tally.share_stats.accepted += self.offsets.count(),
             Acceptance::Unknown | Acceptance::Refused => {

@@ -15,17 +15,25 @@ pub(super) struct RecordReader<'a> {
     run: &'a RunContext,
     role: Role,
     received_ns: u64,
-    records: u64,
-    bytes: u64,
+    /// Of the current partition.
+    counts: Counts,
+    /// A partition that had records, which identifies the broker.
+    partition: Option<usize>,
 }
 
 impl RecordReader<'_> {
     pub(super) fn new(run: &RunContext, role: Role, received_ns: u64) -> RecordReader<'_> {
-        RecordReader { run, role, received_ns, records: 0, bytes: 0 }
+        RecordReader { run, role, received_ns, counts: Counts::default(), partition: None }
     }
 
     /// Reads one partition's batches and advances its position. The last batch may be incomplete.
-    pub(super) fn read(&mut self, mut bytes: &[u8], position: &mut Position, tally: &mut RunCounters) {
+    pub(super) fn read(
+        &mut self,
+        partition: usize,
+        mut bytes: &[u8],
+        position: &mut Position,
+        tally: &mut RunCounters,
+    ) {
         while let Some(header) = BatchHeader::peek(bytes) {
             let Some(total) = header.total_bytes() else {
                 tally.checker.corrupt_batch(position.session);
@@ -45,6 +53,22 @@ impl RecordReader<'_> {
         if position.offset >= position.until {
             position.offset = tally.checker.rewind(position.session);
         }
+        if self.counts.records_out > 0 {
+            self.count(partition, tally);
+        }
+    }
+
+    fn count(&mut self, partition: usize, tally: &mut RunCounters) {
+        let mut counts = std::mem::take(&mut self.counts);
+        if self.role == Role::CatchUp {
+            counts = Counts {
+                records_caught_up: counts.records_out,
+                bytes_caught_up: counts.bytes_out,
+                ..Counts::default()
+            };
+        }
+        tally.recorder.count_records(partition, self.received_ns, counts);
+        self.partition = Some(partition);
     }
 
     /// Returns `None` if the batch is corrupt.
@@ -65,8 +89,8 @@ impl RecordReader<'_> {
                 continue;
             }
             let value = record.value.unwrap_or_default();
-            self.records += 1;
-            self.bytes += (value.len() + record.key.map_or(0, <[u8]>::len)) as u64;
+            self.counts.records_out += 1;
+            self.counts.bytes_out += (value.len() + record.key.map_or(0, <[u8]>::len)) as u64;
             // The last fetch of a pass can overshoot. The tailing groups check those records.
             if record.offset.0 < position.until
                 && let Some(stamp) = tally.checker.record(position.session, value)
@@ -74,22 +98,18 @@ impl RecordReader<'_> {
             {
                 let planned_ns = self.run.local_ns(stamp.planned_ns);
                 tally.recorder.latency(LatencyKind::EndToEnd, planned_ns, planned_ns, self.received_ns);
+            } else {
+                // Records of other clients were never part of the lag.
+                self.counts.lag_correction += 1;
             }
         }
         Some(())
     }
 
-    /// Records the throughput and latency of the fetch that was sent at `sent_ns`.
+    /// Records the latency of the fetch that was sent at `sent_ns`.
     pub(super) fn finish(self, sent_ns: u64, tally: &mut RunCounters) {
-        if self.records == 0 {
-            return;
+        if let Some(partition) = self.partition.filter(|_| self.role != Role::CatchUp) {
+            tally.recorder.request_latency(partition, LatencyKind::Fetch, sent_ns, sent_ns, self.received_ns);
         }
-        let counts = if self.role == Role::CatchUp {
-            Counts { records_caught_up: self.records, bytes_caught_up: self.bytes, ..Counts::default() }
-        } else {
-            tally.recorder.latency(LatencyKind::Fetch, sent_ns, sent_ns, self.received_ns);
-            Counts { records_out: self.records, bytes_out: self.bytes, ..Counts::default() }
-        };
-        tally.recorder.count(self.received_ns, counts);
     }
 }

@@ -132,8 +132,8 @@ impl ShareFetcher {
                 self.accepted.insert(id, records);
             }
         }
-        if self.holds_records() {
-            tally.recorder.latency(LatencyKind::Fetch, sent_ns, sent_ns, received_ns);
+        if let Some(records) = self.accepted.values().next() {
+            tally.recorder.request_latency(records.flat, LatencyKind::Fetch, sent_ns, sent_ns, received_ns);
             self.paused_until_ns = Some(worker.free_ns());
             self.locked_until_ns = sent_ns + response.acquisition_lock_timeout_ms.max(0) as u64 * 1_000_000;
         }

@@ -69,6 +69,9 @@ pub(in crate::load) struct Member {
     /// Set until the first assignment.
     started_ns: Option<u64>,
     commit_due_ns: u64,
+    /// Records read since the last successful commit, and how many of them the commit in flight covers.
+    uncommitted: u64,
+    committing: u64,
     /// After the load, when to fetch the group's offsets next.
     drain_due_ns: Option<u64>,
     /// After the load, the group's committed offset for each subscribed partition.
@@ -88,6 +91,8 @@ impl Member {
             paused_ns: None,
             started_ns: Some(clock::now_ns()),
             commit_due_ns: u64::MAX,
+            uncommitted: 0,
+            committing: 0,
             drain_due_ns: None,
             group_offsets: None,
         }
@@ -133,7 +138,8 @@ impl Member {
     }
 
     /// Notes that a fetch moved a position.
-    pub(in crate::load) fn on_progress(&mut self, now_ns: u64) {
+    pub(in crate::load) fn on_progress(&mut self, records: u64, now_ns: u64) {
+        self.uncommitted += records;
         if self.config.membership.commit_interval.is_zero() {
             self.commit_due_ns = self.commit_due_ns.min(now_ns);
         } else if self.drain_due_ns.is_some() {
@@ -250,6 +256,8 @@ impl Member {
                 self.reassign(BTreeSet::new(), positions, tally, now_ns);
                 let may_commit = request.api == ApiKey::Heartbeat && code == ErrorCode::RebalanceInProgress;
                 if !may_commit {
+                    // The next owners read these records again.
+                    tally.recorder.correct_lag(now_ns, std::mem::take(&mut self.uncommitted) as i64);
                     self.revoked.clear();
                 }
                 self.protocol.rejoin(code);
@@ -289,6 +297,7 @@ impl Member {
             Ok(interval_ns @ 1..) => now_ns.saturating_add(interval_ns),
             _ => u64::MAX,
         };
+        self.committing = self.uncommitted;
         let revoked_at = run.stamp_ns(self.revoked_ns).to_string();
         let kept = positions.iter().map(|(flat, position)| (flat, (position, "")));
         let revoked = self.revoked.iter().map(|(flat, position)| (*flat, (*position, revoked_at.as_str())));
@@ -321,6 +330,7 @@ impl Member {
             tally.group_stats.commit_errors += u64::from(measured);
             return;
         }
+        self.uncommitted = self.uncommitted.saturating_sub(self.committing);
         if measured {
             sample(&mut tally.group_stats.commit, now_ns - request.sent_ns);
         }
@@ -374,6 +384,7 @@ impl Member {
             && (tally.recorder.measures(paused_ns) || tally.recorder.measures(now_ns))
         {
             sample(&mut tally.group_stats.rebalance_pause, now_ns.saturating_sub(paused_ns));
+            tally.recorder.rebalanced(paused_ns, now_ns);
         }
     }
 }

@@ -21,6 +21,7 @@ const LEAVE_EPOCH: i32 = -1;
 pub struct ShareMembership {
     identity: MemberIdentity,
     assignment: BTreeSet<PartitionId>,
+    assignments: u64,
     interval: Duration,
 }
 
@@ -34,7 +35,12 @@ impl ShareMembership {
         // Kafka expects its own text form of a UUID.
         let member_id = BASE64_URL_SAFE_NO_PAD.encode(Uuid::new_v4());
         let identity = MemberIdentity { group, member_id, generation: JOIN_EPOCH };
-        ShareMembership { identity, assignment: BTreeSet::new(), interval: Self::JOINING_INTERVAL }
+        ShareMembership {
+            identity,
+            assignment: BTreeSet::new(),
+            assignments: 0,
+            interval: Self::JOINING_INTERVAL,
+        }
     }
 
     /// The group, member ID and member epoch.
@@ -47,6 +53,12 @@ impl ShareMembership {
     #[must_use]
     pub fn assignment(&self) -> &BTreeSet<PartitionId> {
         &self.assignment
+    }
+
+    /// How often the member has received a different assignment.
+    #[must_use]
+    pub fn assignments(&self) -> u64 {
+        self.assignments
     }
 
     /// The time between heartbeats.
@@ -84,7 +96,10 @@ impl ShareMembership {
         self.interval = Duration::from_millis(response.heartbeat_interval_ms.max(1) as u64);
         if let Some(assignment) = &response.assignment {
             let topics = assignment.topic_partitions.iter();
-            self.assignment = topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, *p))).collect();
+            let assigned: BTreeSet<_> =
+                topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, *p))).collect();
+            self.assignments += u64::from(assigned != self.assignment);
+            self.assignment = assigned;
         }
         Ok(())
     }

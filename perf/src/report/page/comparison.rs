@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use super::facts::shortened;
 use super::heatmap::{HeatScale, heatmap};
 use super::html::{address, escaped, figure};
+use super::marks::Marks;
 use super::ratios::{Line, TableHeadings};
 use super::timeline::{self, RunLine};
 use super::{facts, overlay_chart, ratios, shell};
@@ -210,7 +211,10 @@ fn heat(a: &RunSet, b: &RunSet) -> String {
             return String::new();
         }
         let title = format!("{side} · {name}");
-        format!("<figure class=\"map\">{}</figure>\n", heatmap(intervals, &[], &title, of, scale))
+        format!(
+            "<figure class=\"map\">{}</figure>\n",
+            heatmap(intervals, Marks::default(), &title, of, scale)
+        )
     };
     format!(
         "<section>\n<h2>Latency heat map</h2>\n<p class=\"lead\">Each map merges all runs of one side. \

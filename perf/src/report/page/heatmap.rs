@@ -6,12 +6,12 @@ use std::fmt::Write;
 use hdrhistogram::Histogram;
 
 use super::axis::{Scale, log_range, log_ticks};
+use super::distribution::binned;
 use super::frame::{self, Band, LEFT, RIGHT, WIDTH};
 use super::html::place;
-use super::marks;
+use super::marks::Marks;
 use super::timeline::time_scale;
 use crate::report::data::{Interval, SamplesOf};
-use crate::report::stages::BrokerEvent;
 use crate::report::units;
 
 const HEIGHT: f64 = 356.0;
@@ -45,7 +45,7 @@ impl HeatScale {
 /// Draws the map of one operation.
 pub(super) fn heatmap(
     intervals: &[Interval],
-    marks: &[BrokerEvent],
+    marks: Marks<'_>,
     name: &str,
     of: SamplesOf,
     scale: HeatScale,
@@ -61,7 +61,7 @@ pub(super) fn heatmap(
     let (across, end) = time_scale(intervals);
     let upward = Scale::logarithmic(range, BAND.upwards());
     let mut out = String::new();
-    frame::open(&mut out, HEIGHT + marks::height(marks), name);
+    frame::open(&mut out, HEIGHT + marks.height(), name);
     let _ = write!(
         out,
         r#"<rect class="heat-ground" x="{LEFT}" y="{}" width="{}" height="{}"/>"#,
@@ -79,7 +79,7 @@ pub(super) fn heatmap(
     shades(&mut out, &cells, &places, fullest);
     frame::value_axis(&mut out, BAND, upward, &log_ticks(range, 3.4), name, frame::latency_label);
     frame::time_axis(&mut out, BAND, across, end, true);
-    marks::draw(&mut out, marks, across, BAND);
+    marks.draw(&mut out, across, BAND);
     legend(&mut out, fullest);
     frame::close(&mut out);
     out
@@ -87,13 +87,7 @@ pub(super) fn heatmap(
 
 /// How many samples lie in each row.
 fn column(histogram: &Histogram<u64>, range: (f64, f64)) -> [u64; ROWS] {
-    let rows = Scale::logarithmic(range, (0.0, ROWS as f64));
-    let mut cells = [0_u64; ROWS];
-    for step in histogram.iter_recorded() {
-        let row = (rows.at(step.value_iterated_to() as f64) as usize).min(ROWS - 1);
-        cells[row] += step.count_since_last_iteration();
-    }
-    cells
+    binned(histogram, range, ROWS).try_into().expect("one bin per row")
 }
 
 /// Colour class of a count: one sample is the first shade, the fullest cell the last.

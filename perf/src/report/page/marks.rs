@@ -4,8 +4,10 @@
 use std::fmt::Write;
 
 use super::axis::Scale;
+use super::events;
 use super::frame::{Band, LEFT, RIGHT};
 use super::html::{escaped, place};
+use crate::report::events::TimelineEvent;
 use crate::report::stages::{BrokerEvent, BrokerEventKind};
 use crate::report::units;
 
@@ -18,13 +20,32 @@ const WIDTH_MIN: f64 = 3.0;
 /// Lines of one kind through a drawing; of more, they would be all that is seen.
 const LINES_MAX: usize = 12;
 
+/// Everything that is marked in a latency chart over time.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Marks<'a> {
+    pub(super) background: &'a [BrokerEvent],
+    pub(super) events: &'a [TimelineEvent],
+}
+
+impl Marks<'_> {
+    /// The additional height of the drawing.
+    pub(super) fn height(self) -> f64 {
+        height(self.background)
+    }
+
+    pub(super) fn draw(self, out: &mut String, across: Scale, band: Band) {
+        draw(out, self.background, across, band);
+        events::draw(out, self.events, across, band);
+    }
+}
+
 /// The kinds that there are marks of.
 fn kinds(marks: &[BrokerEvent]) -> impl Iterator<Item = BrokerEventKind> {
     BrokerEventKind::ALL.into_iter().filter(|kind| marks.iter().any(|mark| mark.kind == *kind))
 }
 
 /// How much higher a drawing becomes.
-pub(super) fn height(marks: &[BrokerEvent]) -> f64 {
+fn height(marks: &[BrokerEvent]) -> f64 {
     match kinds(marks).count() {
         0 => 0.0,
         rows => rows as f64 * ROW + 12.0,
@@ -32,7 +53,7 @@ pub(super) fn height(marks: &[BrokerEvent]) -> f64 {
 }
 
 /// Draws the rows below the plot area and the lines in it.
-pub(super) fn draw(out: &mut String, marks: &[BrokerEvent], across: Scale, band: Band) {
+fn draw(out: &mut String, marks: &[BrokerEvent], across: Scale, band: Band) {
     for (row, kind) in kinds(marks).enumerate() {
         let of = || marks.iter().filter(|mark| mark.kind == kind);
         let class = if kind == BrokerEventKind::SlowFlush { "slow" } else { "work" };

@@ -10,6 +10,7 @@
 //! | `ratios` | The ratio chart and table shared by the comparison and versus pages |
 //! | `shell` | The enclosing HTML document and its size limit |
 //! | `header`, `facts`, `cluster`, `remote`, `generator`, `groups`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | Page sections |
+//! | `breakdown`, `distribution`, `events` | Latency per broker and partition, the distribution chart, and timeline events |
 //! | `axis`, `frame` | Chart scales, ticks and plot area |
 //! | `curve`, `timeline`, `marks`, `heatmap`, `forest`, `slots`, `spread` | SVG charts |
 //! | `table`, `stacked` | Tables, and their layout for narrow screens |
@@ -19,10 +20,13 @@
 //! an empty string if it has nothing to show.
 
 mod axis;
+mod breakdown;
 mod cluster;
 mod comparison;
 mod curve;
 mod disk;
+mod distribution;
+mod events;
 mod facts;
 mod floors;
 mod forest;

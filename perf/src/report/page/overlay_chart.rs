@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use super::curve::{self, PercentileAxes, Series};
+use super::distribution::{CAPTION, DistributionAxes};
 use super::frame::{self, RIGHT};
 use super::html::{escaped, place};
 use crate::compare::overlay::{short_names, source_id};
@@ -67,7 +68,7 @@ fn distinctive(name: &str, all: &[&str], max: usize) -> String {
     if long(name) && !words.is_empty() { words.join(" ") } else { name.to_string() }
 }
 
-/// A section with one chart, followed by the HTML in `below`.
+/// A section with the percentile and distribution charts, followed by the HTML in `below`.
 pub(super) fn section(
     sources: &[Source],
     operation: Operation,
@@ -96,10 +97,44 @@ pub(super) fn section(
     let _ = write!(
         out,
         "</div><figcaption>Lower is better. Select names to highlight their curves. A dotted tail has fewer than ten \
-         samples.{}</figcaption></figure>\n{below}</section>\n",
-        if merged { " Thin lines and shading show the single runs behind a curve." } else { "" }
+         samples.{}</figcaption></figure>\n{}{below}</section>\n",
+        if merged { " Thin lines and shading show the single runs behind a curve." } else { "" },
+        distributions(sources, curves)
     );
     out
+}
+
+/// Omits sources without a histogram, because percentiles do not determine the shape between them.
+fn distributions(sources: &[Source], curves: &[(usize, &Distribution)]) -> String {
+    let histograms = curves.iter().filter_map(|(index, distribution)| match distribution {
+        Distribution::Samples(histogram) => Some((*index, histogram)),
+        Distribution::Quantiles { .. } => None,
+    });
+    let (histograms, mut svg): (Vec<_>, _) = (histograms.collect(), String::new());
+    let Some(axes) = DistributionAxes::open(&mut svg, histograms.iter().map(|(_, histogram)| *histogram))
+    else {
+        return svg;
+    };
+    let names = short_names(sources);
+    for (row, &(index, histogram)) in histograms.iter().enumerate() {
+        let _ = write!(svg, "<g class=\"{}\">", classes(index));
+        axes.draw(&mut svg, "own", histogram);
+        if histograms.len() <= COLOURS {
+            let (x, y, text) = (RIGHT + 21.0, 40 + 18 * row, short_label(index, &names));
+            let _ = write!(svg, r#"<text class="name own" x="{x}" y="{y}">{text}</text>"#);
+        }
+        svg.push_str("</g>");
+    }
+    frame::close(&mut svg);
+    let omitted =
+        if histograms.len() < curves.len() { " Results that have only percentiles are omitted." } else { "" };
+    format!("<figure>{svg}<figcaption>{CAPTION}{omitted}</figcaption></figure>\n")
+}
+
+/// A source's letter as HTML, with its name if that fits next to a chart.
+fn short_label(index: usize, names: &[&str]) -> String {
+    let (id, name) = (source_id(index), distinctive(names[index], names, END_LABEL_MAX));
+    if name.chars().count() <= END_LABEL_MAX { format!("{id} {}", escaped(&name)) } else { id }
 }
 
 fn chart(sources: &[Source], operation: Operation, curves: &[(usize, &Distribution)], height: f64) -> String {
@@ -136,12 +171,7 @@ fn chart(sources: &[Source], operation: Operation, curves: &[(usize, &Distributi
     let names = short_names(sources);
     for ((index, svg, end), y) in drawn.into_iter().zip(positions) {
         let id = source_id(index);
-        let name = distinctive(names[index], &names, END_LABEL_MAX);
-        let text = if name.chars().count() <= END_LABEL_MAX {
-            format!("{id} {}", escaped(&name))
-        } else {
-            id.clone()
-        };
+        let text = short_label(index, &names);
         let label = if labels_fit { end_label(&text, end, y) } else { String::new() };
         let title = escaped(&elided(names[index], NAME_MAX));
         let _ = write!(out, "<g class=\"{}\"><title>{id} {title}</title>{svg}{label}</g>", classes(index));

@@ -5,16 +5,16 @@ use std::fmt::Write;
 use super::curve::{Series, percentile_curve};
 use super::heatmap::{HeatScale, heatmap};
 use super::html::figure;
+use super::marks::Marks;
 use super::{
-    cluster, disk, facts, floors, generator, groups, header, profile, remote, shell, stages, timeline,
-    transactions, warm,
+    breakdown, cluster, disk, distribution, events, facts, floors, generator, groups, header, profile,
+    remote, shell, stages, timeline, transactions, warm,
 };
 use crate::load::interval::coarsened;
 use crate::report::Run;
 use crate::report::data::{Interval, LatencySet, SamplesOf};
 use crate::report::json::{Percentiles, RunReport};
 use crate::report::quantile::LADDER;
-use crate::report::stages::BrokerEvent;
 use crate::report::units;
 
 /// One latency question: its place in the document, its colour and its words.
@@ -85,11 +85,15 @@ pub(super) fn page(run: &Run) -> String {
     let title =
         facts::shortened(&format!("{} · {} · ringlog bench", document.workload, document.run_id), 300);
     let intervals = coarsened(intervals);
+    let series = series(latency, document);
     shell::html(
         &title,
         &[
             header::header(document),
-            percentiles(latency, document),
+            percentiles(&series, document),
+            distribution::section(&series),
+            breakdown::brokers(document),
+            breakdown::partitions(document),
             transactions::transactions(document),
             groups::consumer_groups(document),
             groups::share_groups(document),
@@ -112,15 +116,19 @@ pub(super) fn page(run: &Run) -> String {
     )
 }
 
-fn percentiles(latency: &LatencySet, document: &RunReport) -> String {
+fn series<'a>(latency: &'a LatencySet, document: &RunReport) -> Vec<Series<'a>> {
+    let measured = operations(document).iter().filter(|operation| (operation.figures)(document).is_some());
+    let series = measured.filter_map(|&Operation { class, name, samples, .. }| {
+        Some(Series { class, name, histogram: samples(latency)?, runs: Vec::new() })
+    });
+    series.collect()
+}
+
+fn percentiles(series: &[Series<'_>], document: &RunReport) -> String {
     let mut rows = String::new();
-    let mut series = Vec::new();
     for operation in operations(document) {
         let Some(figures) = (operation.figures)(document) else { continue };
         table_row(&mut rows, operation, figures);
-        if let Some(histogram) = (operation.samples)(latency) {
-            series.push(Series { class: operation.class, name: operation.name, histogram, runs: Vec::new() });
-        }
     }
     if series.is_empty() {
         return "<section>\n<h2>Latency by percentile</h2>\n<p class=\"lead\">No latency was recorded.</p>\n</section>\n"
@@ -134,7 +142,7 @@ fn percentiles(latency: &LatencySet, document: &RunReport) -> String {
          class=\"card\"><table>\n<thead><tr><th>milliseconds</th>{heads}<th class=\"num\">max</th><th \
          class=\"num\">mean</th><th class=\"num\">samples</th></tr></thead>\n<tbody>\n{rows}</tbody>\n\
          </table></div>\n</section>\n",
-        percentile_curve(&series)
+        percentile_curve(series)
     )
 }
 
@@ -172,8 +180,9 @@ fn timelines(intervals: &[Interval], document: &RunReport) -> String {
     let latencies = over_time(document).map(|operation| {
         timeline::latency(intervals, operation.class, operation.name, range, operation.samples, marks)
     });
-    let panels: String = std::iter::once(timeline::throughput(intervals))
+    let panels: String = std::iter::once(timeline::throughput(intervals, marks.events))
         .chain(latencies)
+        .chain(document.consumer_lag.iter().map(|lag| timeline::lag(intervals, lag, marks.events)))
         .filter(|panel| !panel.is_empty())
         .map(|panel| format!("<figure>{panel}</figure>\n"))
         .collect();
@@ -182,7 +191,7 @@ fn timelines(intervals: &[Interval], document: &RunReport) -> String {
     } else {
         ""
     };
-    let did = match marks {
+    let did = match marks.background {
         [] => "",
         _ => {
             " The bars below show the broker's background work over time; a stronger colour means \
@@ -191,14 +200,15 @@ fn timelines(intervals: &[Interval], document: &RunReport) -> String {
     };
     format!(
         "<section>\n<h2>Over time</h2>\n<p class=\"lead\">One point per {}. Latency panels share their scale: \
-         p50 and p99 bound the shaded band, the faint line is the slowest request of the interval.{late}{did}</p>\n{panels}</section>\n",
+         p50 and p99 bound the shaded band, the faint line is the slowest request of the interval.{late}{did}</p>\n{panels}{}</section>\n",
         interval_words(first.length.as_secs()),
+        events::list(marks.events, timeline::time_scale(intervals).1),
     )
 }
 
-/// What the broker did when, as far as it was seen.
-fn marks(document: &RunReport) -> &[BrokerEvent] {
-    document.broker.stages.as_ref().map_or(&[], |stages| &stages.marks)
+fn marks(document: &RunReport) -> Marks<'_> {
+    let background = document.broker.stages.as_ref().map_or(&[][..], |stages| &stages.marks);
+    Marks { background, events: &document.events }
 }
 
 fn interval_words(seconds: u64) -> String {

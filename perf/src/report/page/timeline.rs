@@ -6,13 +6,15 @@ use std::fmt::Write;
 use hdrhistogram::Histogram;
 
 use super::axis::{Scale, linear_ticks, log_range, log_ticks};
+use super::events;
 use super::frame::{self, Band, EndLabel, LEFT, RIGHT};
 use super::html::{path, place};
-use super::marks;
+use super::marks::Marks;
 use crate::report::data::{INTERVALS_MAX, Interval, SamplesOf};
+use crate::report::events::TimelineEvent;
 use crate::report::json::IntervalDocument;
 use crate::report::quantile::{P50, P99, carried_ns, is_carried, value_ns};
-use crate::report::stages::BrokerEvent;
+use crate::report::tail::ConsumerLag;
 use crate::report::units;
 
 /// The time axis of the run in seconds.
@@ -26,7 +28,7 @@ fn middle(interval: &Interval) -> f64 {
 }
 
 /// Megabytes per second that producers got acknowledged and consumers read.
-pub(super) fn throughput(intervals: &[Interval]) -> String {
+pub(super) fn throughput(intervals: &[Interval], events: &[TimelineEvent]) -> String {
     const HEIGHT: f64 = 250.0;
     const BAND: Band = Band { top: 34.0, bottom: 208.0 };
     if intervals.is_empty() {
@@ -58,8 +60,36 @@ pub(super) fn throughput(intervals: &[Interval]) -> String {
         frame::line(&mut out, "s3 dashed", &outgoing);
         labels.push(label("s3", "read", &outgoing));
     }
+    events::draw(&mut out, events, across, BAND);
     late_marks(&mut out, intervals, across, BAND);
     frame::end_labels(&mut out, BAND, labels);
+    frame::close(&mut out);
+    out
+}
+
+/// Records that were acknowledged but not yet read.
+pub(super) fn lag(intervals: &[Interval], lag: &ConsumerLag, events: &[TimelineEvent]) -> String {
+    const HEIGHT: f64 = 210.0;
+    const BAND: Band = Band { top: 34.0, bottom: 168.0 };
+    /// Keeps a few records in flight from filling the chart.
+    const AXIS_RECORDS_MIN: u64 = 12;
+    let (top, ticks) = linear_ticks(lag.max_records.max(AXIS_RECORDS_MIN) as f64 * 1.02, 3);
+    let upward = Scale::linear((0.0, top), BAND.upwards());
+    let (across, end) = time_scale(intervals);
+    let points = lag.points.iter().take(INTERVALS_MAX + 1);
+    let points: Vec<_> =
+        points.map(|point| (across.at(point.at_s), upward.at(point.records as f64))).collect();
+    let count =
+        |records| if records < 1e3 { units::significant_trimmed(records) } else { units::count(records) };
+
+    let mut out = String::new();
+    frame::open(&mut out, HEIGHT, "Consumer lag over time");
+    frame::value_axis(&mut out, BAND, upward, &ticks, "unread records per group", count);
+    frame::time_axis(&mut out, BAND, across, end, true);
+    area(&mut out, "s3", &points, BAND.bottom);
+    frame::line(&mut out, "s3", &points);
+    events::draw(&mut out, events, across, BAND);
+    frame::end_labels(&mut out, BAND, vec![label("s3", "consumer lag", &points)]);
     frame::close(&mut out);
     out
 }
@@ -85,7 +115,7 @@ pub(super) fn latency(
     name: &str,
     range: (f64, f64),
     of: SamplesOf,
-    marks: &[BrokerEvent],
+    marks: Marks<'_>,
 ) -> String {
     const HEIGHT: f64 = 270.0;
     const BAND: Band = Band { top: 34.0, bottom: 228.0 };
@@ -109,10 +139,9 @@ pub(super) fn latency(
     let largest = points(|histogram| Some(histogram.max()));
 
     let mut out = String::new();
-    frame::open(&mut out, HEIGHT + marks::height(marks), name);
+    frame::open(&mut out, HEIGHT + marks.height(), name);
     frame::value_axis(&mut out, BAND, upward, &log_ticks(range, 2.4), name, frame::latency_label);
     frame::time_axis(&mut out, BAND, across, end, true);
-    marks::draw(&mut out, marks, across, BAND);
     if median.len() == high.len() && median.len() > 1 {
         let back = high.iter().rev();
         let outline: Vec<(f64, f64)> = median.iter().chain(back).copied().collect();
@@ -128,6 +157,7 @@ pub(super) fn latency(
         let value = value_ns(histogram, P99.quantile) as f64;
         frame::hollow(&mut out, class, across.at(*second), upward.at(value));
     }
+    marks.draw(&mut out, across, BAND);
     let mut labels = vec![label(class, "max", &largest)];
     for (text, points) in [("p99", &high), ("p50", &median)] {
         if !points.is_empty() {

@@ -19,6 +19,7 @@ use wire::{
 use super::super::handlers::{RequestOutcome, answer};
 use super::super::state::{Log, State};
 use crate::load::check::DataCheckCounts;
+use crate::load::cluster_events::ClusterEventKind;
 use crate::load::plan::{Acks, Mode, Pace, Plan};
 use crate::load::{Failover, Outcome, Phase, run};
 
@@ -349,6 +350,17 @@ fn is_whole(outcome: &Outcome) {
 fn a_leader_that_dies_costs_a_pause_and_no_record() {
     is_whole(&failover(false, |_| {}).0);
     is_whole(&failover(false, |plan| plan.keys = 1_000).0);
+}
+
+#[test]
+fn two_threads_report_one_leader_change_from_the_dead_broker() {
+    let (outcome, _) =
+        failover(false, |plan| (plan.keys, plan.threads, plan.duration) = (1_000, 2, 2 * plan.duration));
+    let changes = outcome.events.iter().filter(|event| event.kind == ClusterEventKind::LeaderChange);
+    let changes: Vec<_> = changes.map(|event| (event.count, event.from.clone(), event.to.clone())).collect();
+    assert_eq!(changes, [(2, [2].into(), [3].into())]);
+    let response = outcome.breakdown.brokers[&2].latency.produce_response.as_ref().expect("samples");
+    assert!(Duration::from_nanos(response.max()) >= UNAWARE, "the wait counts for the dead broker");
 }
 
 #[test]

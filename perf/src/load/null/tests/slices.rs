@@ -41,6 +41,14 @@ fn samples(outcome: &Outcome, kind: LatencyKind) -> u64 {
 }
 
 #[test]
+fn a_preload_that_consumers_skip_is_not_lag() {
+    let outcome = drive(|plan| {
+        (plan.threads, plan.groups, plan.preload_bytes, plan.warm_up) = (2, 2, 100_000, Duration::ZERO);
+    });
+    assert_eq!(outcome.start_backlog, Some(0));
+}
+
+#[test]
 fn threads_and_workers_send_the_same_records_as_one_thread() {
     let shape = |plan: &mut Plan| (plan.topics, plan.producers, plan.consumers, plan.groups) = (2, 5, 3, 2);
     let single = drive(shape);
@@ -63,6 +71,19 @@ fn threads_and_workers_send_the_same_records_as_one_thread() {
         );
         assert_eq!(samples(&outcome, LatencyKind::Response), single.records_planned);
         assert_eq!(samples(&outcome, LatencyKind::EndToEnd), 2 * single.records_planned);
+        assert_eq!(outcome.breakdown.partitions.iter().map(|p| p.count).sum::<u64>(), single.records_planned);
+        assert_eq!(outcome.breakdown.locate(5), Some(("load-1", 2)));
+        let (broker, all) = (outcome.breakdown.brokers.values().next().expect("a broker"), &outcome.measured);
+        assert_eq!(
+            (broker.counts.records_in, broker.counts.bytes_out),
+            (all.counts.records_in, all.counts.bytes_out)
+        );
+        for kind in [LatencyKind::Response, LatencyKind::Service, LatencyKind::Fetch] {
+            assert_eq!(
+                broker.latency.of(kind).map_or(0, |histogram| histogram.len()),
+                samples(&outcome, kind)
+            );
+        }
         assert_eq!(
             (outcome.threads.len(), outcome.measured.intervals.len(), outcome.measured.wall),
             (3, 3, plan.duration)

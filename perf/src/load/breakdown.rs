@@ -1,0 +1,128 @@
+//! The measurements of the window per broker and per partition, in a form that merges exactly.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::interval::{Counts, LatencySet};
+use super::topics::Topics;
+
+/// The load on the partitions that one broker led.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct BrokerSamples {
+    /// `host:port`.
+    pub address: String,
+    /// Records acknowledged and read.
+    pub counts: Counts,
+    /// Has no end-to-end latency, which would cost another histogram update per record.
+    pub latency: LatencySet,
+}
+
+/// The response times of one partition. A histogram for each would take gigabytes at 10,000 partitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct PartitionSamples {
+    /// The number of samples.
+    pub count: u64,
+    /// Their sum, which can exceed 64 bits in a long run.
+    pub sum_ns: f64,
+    /// The largest sample.
+    pub max_ns: u64,
+    /// The leader that the largest sample counts for.
+    pub broker: i32,
+}
+
+impl PartitionSamples {
+    pub(super) fn record(&mut self, ns: u64) {
+        self.count += 1;
+        self.sum_ns += ns as f64;
+        self.max_ns = self.max_ns.max(ns);
+    }
+
+    pub(super) fn add(&mut self, other: &PartitionSamples) {
+        self.count += other.count;
+        self.sum_ns += other.sum_ns;
+        if other.max_ns > self.max_ns {
+            (self.max_ns, self.broker) = (other.max_ns, other.broker);
+        }
+    }
+
+    /// The mean response time.
+    #[must_use]
+    pub fn mean_ns(&self) -> f64 {
+        self.sum_ns / self.count.max(1) as f64
+    }
+}
+
+/// The measurements per broker and per partition.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Breakdown {
+    /// By node ID.
+    pub brokers: BTreeMap<i32, BrokerSamples>,
+    /// By flat partition index. Empty until a slice has finished, because it is too large to report every second.
+    pub partitions: Vec<PartitionSamples>,
+    /// The name of each topic by the flat index of its first partition. Present together with `partitions`.
+    topics: BTreeMap<usize, String>,
+}
+
+impl Breakdown {
+    pub(super) fn broker(&mut self, id: i32) -> &mut BrokerSamples {
+        self.brokers.entry(id).or_default()
+    }
+
+    /// A copy for progress reports.
+    pub(super) fn without_partitions(&self) -> Breakdown {
+        Breakdown { brokers: self.brokers.clone(), ..Breakdown::default() }
+    }
+
+    /// A complete copy that can name its partitions.
+    pub(super) fn with_topics(&self, topics: &Topics) -> Breakdown {
+        let starts = (0..topics.count())
+            .filter_map(|topic| Some((topics.flat(topic, 0)?, topics.name(topic).to_string())));
+        Breakdown { topics: starts.collect(), ..self.clone() }
+    }
+
+    /// The topic and the partition within it for a flat index.
+    #[must_use]
+    pub fn locate(&self, flat: usize) -> Option<(&str, usize)> {
+        self.topics.range(..=flat).next_back().map(|(first, name)| (name.as_str(), flat - first))
+    }
+
+    /// Adds another slice of the same run.
+    pub(super) fn add(&mut self, other: &Breakdown) {
+        for (id, samples) in &other.brokers {
+            let sum = self.broker(*id);
+            sum.address.clone_from(&samples.address);
+            sum.counts.add(&samples.counts);
+            sum.latency.add(&samples.latency);
+        }
+        if self.topics.is_empty() {
+            self.topics.clone_from(&other.topics);
+        }
+        self.partitions.resize_with(self.partitions.len().max(other.partitions.len()), Default::default);
+        self.partitions.iter_mut().zip(&other.partitions).for_each(|(sum, samples)| sum.add(samples));
+    }
+
+    /// The partitions that have samples, by descending mean response time.
+    pub fn slowest_partitions(&self) -> impl Iterator<Item = (usize, &PartitionSamples)> {
+        let mut used: Vec<_> = self.partitions.iter().enumerate().filter(|(_, p)| p.count > 0).collect();
+        used.sort_by(|(_, a), (_, b)| b.mean_ns().total_cmp(&a.mean_ns()));
+        used.into_iter()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_slowest_partition_need_not_be_the_slowest_of_any_slice() {
+        let mut sum = Breakdown::default();
+        for (broker, times) in [(1, [9, 8, 1, 0]), (2, [3, 6, 9, 0])] {
+            let samples =
+                |ns| PartitionSamples { count: u64::from(ns > 0), sum_ns: ns as f64, max_ns: ns, broker };
+            sum.add(&Breakdown { partitions: times.map(samples).into(), ..Breakdown::default() });
+        }
+        let slowest = sum.slowest_partitions().map(|(index, p)| (index, p.mean_ns(), p.max_ns, p.broker));
+        assert_eq!(slowest.collect::<Vec<_>>(), [(1, 7.0, 8, 1), (0, 6.0, 9, 1), (2, 5.0, 9, 2)]);
+    }
+}

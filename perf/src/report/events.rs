@@ -1,0 +1,48 @@
+//! The events that are marked on a run's timeline.
+
+use serde::{Deserialize, Serialize};
+
+/// What an event marks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EventKind {
+    /// A command of the user ran.
+    Command,
+    /// Partitions moved to another leader.
+    LeaderChange,
+    /// Partitions lost their leader, and no other broker took over.
+    LeaderUnavailable,
+    /// Members of consumer groups or share groups got new assignments.
+    Rebalance,
+}
+
+impl EventKind {
+    /// As displayed.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Command => "command",
+            Self::LeaderChange => "leader change",
+            Self::LeaderUnavailable => "leader unavailable",
+            Self::Rebalance => "rebalance",
+        }
+    }
+}
+
+/// One mark on the timeline.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TimelineEvent {
+    /// What happened.
+    pub kind: EventKind,
+    /// From the start of the window.
+    pub start_s: f64,
+    /// Zero if the event has no duration.
+    pub length_s: f64,
+    /// Details as plain text.
+    pub label: String,
+}
+
+impl TimelineEvent {
+    pub(super) fn sentence(&self) -> String {
+        format!("{} at {:.1} s: {}", self.kind.name(), self.start_s, self.label)
+    }
+}

@@ -1,0 +1,139 @@
+//! The distribution chart: the share of samples per latency bin. Both axes are logarithmic, so that a small, slow mode
+//! is visible next to the main one.
+
+use std::fmt::Write;
+
+use hdrhistogram::Histogram;
+
+use super::axis::{Scale, Tick, log_range, log_ticks};
+use super::curve::Series;
+use super::frame::{self, Band, EndLabel, LEFT, RIGHT};
+use super::html::place;
+use crate::report::quantile::value_ns;
+use crate::report::units;
+
+const HEIGHT: f64 = 350.0;
+const BAND: Band = Band { top: 34.0, bottom: 308.0 };
+
+const BINS_MIN: usize = 30;
+const BINS_MAX: usize = 120;
+/// Limits the bins of all outlines together, and with them the size of a page that compares many runs.
+const CHART_BINS_MAX: usize = 1_200;
+/// The vertical axis spans at most this many decades below 100 %.
+const DECADES_MAX: i32 = 5;
+/// Keeps a bin with a single sample visible.
+const BIN_HEIGHT_MIN: f64 = 3.0;
+/// Starting at the minimum would let a few samples stretch the axis over empty decades.
+const AXIS_START: f64 = 0.000_1;
+
+/// Explains the chart.
+pub(super) const CAPTION: &str = "The share of samples at each latency, with both axes logarithmic. Separate peaks \
+    mean that some records take a slower path, such as a slow broker or a retry.";
+
+/// The bins and scales that all outlines of one chart share.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct DistributionAxes {
+    range: (f64, f64),
+    bins: usize,
+    upward: Scale,
+}
+
+impl DistributionAxes {
+    /// Opens a drawing whose axes fit these histograms; `None` without samples.
+    pub(super) fn open<'a>(
+        out: &mut String,
+        histograms: impl Iterator<Item = &'a Histogram<u64>>,
+    ) -> Option<Self> {
+        let all: Vec<_> = histograms.filter(|histogram| !histogram.is_empty()).collect();
+        let low = all.iter().map(|&h| value_ns(h, AXIS_START).max(h.min_nz()).min(h.max())).min()?;
+        let range = log_range(low as f64, all.iter().map(|&h| h.max()).max()? as f64);
+        let samples = all.iter().map(|h| h.len()).max()? as f64;
+        // With few samples, narrow bins would show noise as peaks.
+        let bins = (samples.sqrt() as usize).min(CHART_BINS_MAX / all.len()).clamp(BINS_MIN, BINS_MAX);
+        let decades = (samples.log10().ceil() as i32).clamp(1, DECADES_MAX);
+        let upward = Scale::logarithmic((0.1_f64.powi(decades), 1.0), BAND.upwards());
+        let tick = |decade| Tick { value: 0.1_f64.powi(decade), major: decade == decades, labelled: true };
+        let ticks: Vec<_> = (0..=decades).map(tick).collect();
+        frame::open(out, HEIGHT, "Latency distribution");
+        frame::value_axis(out, BAND, upward, &ticks, "% of samples", |share| {
+            units::significant_trimmed(share * 100.0)
+        });
+        latency_axis(out, range);
+        Some(Self { range, bins, upward })
+    }
+
+    /// Draws the outline of one histogram's bins.
+    pub(super) fn draw(&self, out: &mut String, class: &str, histogram: &Histogram<u64>) {
+        let x = |bin: usize| (LEFT + (RIGHT - LEFT) * bin as f64 / self.bins as f64).round();
+        let (mut path, mut first) = (String::new(), 0);
+        for filled in binned(histogram, self.range, self.bins).split(|count| *count == 0) {
+            if !filled.is_empty() {
+                let _ = write!(path, "M{} {}", x(first), BAND.bottom);
+                for (bin, count) in (first..).zip(filled) {
+                    let y = self.upward.at(*count as f64 / histogram.len() as f64);
+                    let _ = write!(path, "V{}H{}", y.min(BAND.bottom - BIN_HEIGHT_MIN).round(), x(bin + 1));
+                }
+                let _ = write!(path, "V{}", BAND.bottom);
+            }
+            first += filled.len() + 1;
+        }
+        let _ = write!(out, r#"<path class="line bins {class}" d="{path}"/>"#);
+    }
+}
+
+/// The number of samples in each of `bins` logarithmic steps. Samples outside `range` count in the nearest one.
+pub(super) fn binned(histogram: &Histogram<u64>, range: (f64, f64), bins: usize) -> Vec<u64> {
+    let scale = Scale::logarithmic(range, (0.0, bins as f64));
+    let mut counts = vec![0; bins];
+    for step in histogram.iter_recorded() {
+        let bin = (scale.at(step.value_iterated_to() as f64) as usize).min(bins - 1);
+        counts[bin] += step.count_since_last_iteration();
+    }
+    counts
+}
+
+fn latency_axis(out: &mut String, range: (f64, f64)) {
+    let across = Scale::logarithmic(range, (LEFT, RIGHT));
+    for tick in log_ticks(range, 2.4) {
+        let (x, class) = (place(across.at(tick.value)), if tick.major { "grid major" } else { "grid" });
+        let _ = write!(out, r#"<path class="{class}" d="M{x} {}V{}"/>"#, BAND.top, BAND.bottom);
+        if tick.labelled {
+            let (y, label) = (BAND.bottom + 19.0, frame::latency_label(tick.value));
+            let _ = write!(out, r#"<text class="tick mid" x="{x}" y="{y}">{label}</text>"#);
+        }
+    }
+}
+
+/// The section of a run's page; empty without samples.
+pub(super) fn section(series: &[Series<'_>]) -> String {
+    let mut svg = String::new();
+    let Some(axes) = DistributionAxes::open(&mut svg, series.iter().map(|series| series.histogram)) else {
+        return svg;
+    };
+    series.iter().for_each(|series| axes.draw(&mut svg, series.class, series.histogram));
+    let label =
+        |series: &Series<'_>| EndLabel { class: series.class, text: series.name.to_string(), y: BAND.top };
+    frame::end_labels(&mut svg, BAND, series.iter().map(label).collect());
+    frame::close(&mut svg);
+    format!(
+        "<section>\n<h2>Latency distribution</h2>\n<p class=\"lead\">{CAPTION}</p>\n<figure>{svg}</figure>\n</section>\n"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::data::latency_histogram;
+
+    #[test]
+    fn each_mode_is_a_separate_peak_however_rare() {
+        let (mut histogram, mut outline) = (latency_histogram(), String::new());
+        for (ns, count) in [(300_000, 10_000_000), (900_000, 10_000), (4_000_000_000, 1)] {
+            histogram.record_n(ns, count).expect("in range");
+        }
+        let axes = DistributionAxes::open(&mut String::new(), [&histogram].into_iter()).expect("samples");
+        axes.draw(&mut outline, "s1", &histogram);
+        let tops: Vec<_> = outline.split('M').filter_map(|peak| peak.split(['V', 'H']).nth(1)).collect();
+        assert_eq!(tops, ["34", "198", "305"], "{outline}");
+    }
+}

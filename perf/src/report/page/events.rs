@@ -1,0 +1,64 @@
+//! Numbered marks for events in the charts over time, and the table that explains them.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+
+use super::axis::{Scale, time_label};
+use super::frame::{Band, RIGHT};
+use super::html::{figure, place};
+use super::table::{number, table, text};
+use crate::report::events::TimelineEvent;
+use crate::report::units;
+
+/// Bounds the size of a page.
+const MARKS_MAX: usize = 200;
+/// Keeps a short event visible in a long run.
+const WIDTH_MIN: f64 = 1.0;
+/// The space for a mark's number on a phone, and for its number and name on a wide screen.
+const NUMBER_WIDTH: f64 = 34.0;
+const NAME_WIDTH: f64 = 130.0;
+const ROW_HEIGHT: f64 = 22.0;
+
+/// Shades each event's time. Each kind has its own row of labels, because one event often causes another.
+pub(super) fn draw(out: &mut String, events: &[TimelineEvent], across: Scale, band: Band) {
+    let kinds: BTreeSet<_> = events.iter().map(|event| event.kind).collect();
+    for (row, kind) in kinds.into_iter().enumerate() {
+        let mut marks = events.iter().zip(1..=MARKS_MAX).filter(|(event, _)| event.kind == kind).peekable();
+        let (y, mut free_x) = (band.top + (row as f64 + 0.7) * ROW_HEIGHT, 0.0);
+        while let Some((event, number)) = marks.next() {
+            let x = across.at(event.start_s);
+            let width = place((across.at(event.start_s + event.length_s) - x).max(WIDTH_MIN));
+            let (top, height) = (band.top, band.bottom - band.top);
+            let _ =
+                write!(out, r#"<path class="event" d="M{} {top}h{width}v{height}h-{width}z"/>"#, place(x));
+            if x < free_x {
+                continue;
+            }
+            free_x = x + NUMBER_WIDTH;
+            let _ =
+                write!(out, r#"<text class="event-label" x="{}" y="{}">{number}"#, place(x + 4.0), place(y));
+            if x + NAME_WIDTH <= marks.peek().map_or(RIGHT, |(next, _)| across.at(next.start_s)) {
+                let _ = write!(out, r#"<tspan class="side"> · {}</tspan>"#, kind.name());
+            }
+            out.push_str("</text>");
+        }
+    }
+}
+
+/// Lists the events of a run that lasted `end_s`, with times as on its axis; empty without events.
+pub(super) fn list(events: &[TimelineEvent], end_s: f64) -> String {
+    let rows = events.iter().enumerate().map(|(index, event)| {
+        let start =
+            figure(&format!("events.{index}.start_s"), event.start_s, &time_label(event.start_s, end_s));
+        let length = (event.length_s > 0.0).then(|| {
+            figure(
+                &format!("events.{index}.length_s"),
+                event.length_s,
+                &units::latency((event.length_s * 1e9) as u64),
+            )
+        });
+        let (name, label) = (event.kind.name(), text(&event.label));
+        format!("<td>{} · {name}</td><td>{label}</td>{}{}", index + 1, number(Some(start)), number(length))
+    });
+    table(&["event", "details"], &["start", "duration"], rows)
+}
