@@ -9,6 +9,7 @@ use super::quantity::{
     AcksArg, Bytes, CodecArg, DurationArg, Fraction, RatePlan, RecordSizes, SettingArg, ThreadsArg, pairs,
 };
 use super::slo::{self, Slo};
+use super::topic_profile::TopicProfileArg;
 use crate::load::plan::{
     Arrivals, GroupProtocol, KeySpread, Mode, StartAt, TopicDurability, TransactionSize,
 };
@@ -104,6 +105,11 @@ pub struct LoadOptions {
     /// Number of partitions per topic [default: 6]
     #[arg(long, value_name = "N")]
     pub partitions: Option<usize>,
+    /// Add a topic with its own load, such as "partitions=12 weight=3"; repeat it for each topic. The other keys are
+    /// partition-weights, producers, record-size, batch-records, compression and random-share
+    #[arg(long, value_name = "KEY=VALUE ...")]
+    #[serde(default)]
+    pub topic_profile: Vec<TopicProfileArg>,
     /// Number of producers, each with its own connection [default: 4]
     #[arg(long, value_name = "N", visible_alias = "connections")]
     pub producers: Option<usize>,

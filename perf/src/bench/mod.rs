@@ -5,6 +5,7 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `load_options` | Options shared by command-line flags and workload files |
+//! | `topic_profile` | Options that differ between the topics of a run |
 //! | `workload` | Loading and listing workload files |
 //! | `builtin` | Workloads and broker definitions embedded in the binary |
 //! | `omb`, `properties` | OpenMessaging Benchmark workload and driver files |
@@ -91,6 +92,7 @@ mod stages;
 pub mod sweep;
 mod tail;
 mod target;
+pub mod topic_profile;
 mod watch;
 pub mod workload;
 

@@ -10,6 +10,7 @@ use engine::record::Codec;
 use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::quantity::{AcksArg, Bytes, CodecArg, DurationArg, RatePlan, SettingArg, SizeRange, ThreadsArg};
 use super::slo::Slo;
+use super::topic_profile::{self, TopicProfileArg};
 use crate::load::access::ConnectionConfig;
 use crate::load::plan::{
     Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Membership, Mode, Pace, Payload, Plan, ProducerLimits,
@@ -130,7 +131,6 @@ pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> Resolve
     // Recorded for the report; the session makes the connections.
     p.maybe("tls", |k| &k.tls);
     let mut plan = base_plan(&mut p, topic);
-    (plan.pace, plan.stages) = pace(&mut p, plan.record_bytes_mean(), plan.duration);
     plan.idempotence = idempotence(&mut p, &plan, nodes);
     plan.limits = producer_limits(&mut p, &plan);
     if !plan.existing_topic {
@@ -139,6 +139,8 @@ pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> Resolve
         let replicas = if nodes > 1 { REPLICAS } else { -1 };
         plan.replication = p.pick("replication-factor", |k| &k.replication_factor, || replicas);
     }
+    topic_profile::apply(&topic_profiles(&mut p), &mut plan);
+    (plan.pace, plan.stages) = pace(&mut p, plan.record_bytes_mean(), plan.duration);
     let threads = p.maybe("threads", |k| &k.threads);
     if let Some(ThreadsArg::Count(count)) = threads {
         plan.threads = count;
@@ -172,6 +174,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         existing_topic: p.maybe("existing-topic", |k| &k.existing_topic).unwrap_or(false),
         topic_configs: Vec::new(),
         partitions: 1,
+        profiles: None,
         replication: -1,
         mode,
         pace: Pace::Closed,
@@ -344,6 +347,20 @@ fn topic_configs(p: &mut OptionResolver<'_>) -> Vec<(String, String)> {
     configs
 }
 
+/// Profiles given as flags replace all of the workload's.
+fn topic_profiles(p: &mut OptionResolver<'_>) -> Vec<TopicProfileArg> {
+    let (profiles, origin) = match &p.flags.topic_profile[..] {
+        [] => {
+            (p.file.topic_profile.iter().map(|arg| arg.clone().without(p.flags)).collect(), Origin::Workload)
+        }
+        given => (given.to_vec(), Origin::Flag),
+    };
+    for profile in &profiles {
+        p.note("topic-profile", profile, origin);
+    }
+    profiles
+}
+
 /// Limits of flags replace those of the workload on the same figure.
 fn slos(p: &mut OptionResolver<'_>) -> Vec<Slo> {
     let (flags, file) = (p.flags, p.file);
@@ -381,16 +398,21 @@ pub fn load_settings(plan: &Plan) -> LoadSettings {
         max_records_per_s: None,
         keys: plan.keys,
         record_bytes: plan.value_bytes_mean() as u64,
-        batch_bytes: plan.batch_bytes as u64,
+        batch_bytes: plan
+            .profiles
+            .as_ref()
+            .and_then(|profiles| profiles.batch_bytes_mean())
+            .map_or(plan.batch_bytes as u64, |mean| mean as u64),
         linger_ms: plan.linger.as_secs_f64() * 1e3,
         rtt_ms: plan.rtt.as_secs_f64() * 1e3,
         topics: plan.topics as u32,
         partitions: plan.partitions as u32,
+        total_partitions: plan.profiles.as_ref().map(|_| plan.total_partitions() as u32),
         producers: plan.producers as u32,
         consumers: plan.consumers as u32,
         groups: plan.groups as u32,
         acks: plan.acks,
-        compression: CodecArg(plan.codec).to_string(),
+        compression: topic_profile::codec_names(plan),
         idempotence: plan.idempotence,
         transaction: plan.transaction.map(|size| size.to_string()),
         security: (!plan.access.is_plain()).then(|| plan.access.protocol().to_string()),

@@ -11,7 +11,7 @@ use crate::exit::UsageError;
 use crate::text;
 
 /// The longest file that is read.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// Keys of a file that are no flags.
 const FILE_ONLY: [&str; 3] = ["name", "about", "broker-config"];
@@ -93,10 +93,31 @@ pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
             "--processing-time, --max-poll-records and --release-fraction require --group-protocol share"
         ));
     }
+    adapt_topic_profiles(args, &mut file)?;
     if flags.existing_topic.or(file.existing_topic) == Some(true) {
         check_existing_topic(args, &file)?;
     }
     Ok(file)
+}
+
+fn adapt_topic_profiles(args: &BenchArgs, file: &mut LoadOptions) -> Result<(), UsageError> {
+    let flags = &args.knobs;
+    let count =
+        if flags.topic_profile.is_empty() { file.topic_profile.len() } else { flags.topic_profile.len() };
+    if count == 0 {
+        return Ok(());
+    }
+    if flags.topics.or(file.topics).is_some_and(|topics| topics != count) {
+        return Err(UsageError::new("each topic profile is one topic; remove --topics or the key topics"));
+    }
+    // A captured workload has its source's replication factor, but must also run on a local broker.
+    let nodes = i16::try_from(flags.nodes.or(file.nodes).unwrap_or(1)).unwrap_or(i16::MAX);
+    if args.brokers.is_empty() && flags.replication_factor.is_none() && file.replication_factor > Some(nodes)
+    {
+        eprintln!("note    replication-factor is reduced to {nodes}, the number of local brokers (--nodes)");
+        file.replication_factor = Some(nodes);
+    }
+    Ok(())
 }
 
 fn check_existing_topic(args: &BenchArgs, file: &LoadOptions) -> Result<(), UsageError> {

@@ -157,6 +157,14 @@ fn load_fields(report: &RunReport) -> BTreeMap<String, String> {
         (name.to_string(), report.setting(&format!("load.{name}")).unwrap_or(absent).to_string())
     };
     let mut out = BTreeMap::from(LOAD_SETTINGS.map(setting));
+    // A workload can have a thousand profiles, which are too long to list.
+    let profiles = report.settings.iter().filter(|setting| setting.name == "load.topic-profile");
+    let checksum = profiles
+        .fold(None, |crc, setting| Some(crc32c::crc32c_append(crc.unwrap_or(0), setting.value.as_bytes())));
+    out.insert(
+        "topic profiles".to_string(),
+        checksum.map_or("none".to_string(), |crc| format!("checksum {crc:08x}")),
+    );
     // `record_bytes` is only the mean.
     let weights = report.setting("load.record-size").filter(|sizes| sizes.contains([',', ':']));
     out.insert("record size weights".to_string(), weights.unwrap_or("none").to_string());

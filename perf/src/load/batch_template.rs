@@ -22,6 +22,7 @@ use engine::record::{Codec, Deflater, HEADER_BYTES, LOG_OVERHEAD, MAGIC};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
 use super::plan::{Payload, Plan};
+use super::profile::Distribution;
 use super::random::Random;
 use super::stamp::{STAMP_BYTES, Stamp};
 
@@ -41,6 +42,8 @@ pub(super) struct Filler {
     pool: usize,
     /// The distance between the starts of two payloads.
     stride: usize,
+    /// The random share of a filler without a pool, whose payloads follow each other like the records of a batch.
+    distinct_share: Option<f64>,
 }
 
 impl Filler {
@@ -51,8 +54,26 @@ impl Filler {
         Filler::generate(plan.sizes.max, pool.max(1), &plan.payload, &mut Random::new(plan.seed))
     }
 
-    fn payload(&self, record: usize, value_bytes: usize) -> &[u8] {
-        &self.bytes[record % self.pool * self.stride..][..value_bytes - STAMP_BYTES]
+    /// Payloads that never repeat within a batch, so that `share` alone determines how well it compresses.
+    pub(super) fn distinct(
+        sizes: &Distribution,
+        batch_records: Option<&Distribution>,
+        batch_bytes: usize,
+        share: f64,
+        seed: u64,
+    ) -> Filler {
+        let value_bytes = sizes.bounds().max;
+        let records = batch_records.map_or(batch_bytes, |records| records.bounds().max);
+        let largest_batch = HEADER_BYTES + records * record_bytes(records, value_bytes, true).1;
+        let bytes = largest_batch.min(batch_bytes.max(HEADER_BYTES + value_bytes));
+        let filler = Filler::generate(bytes, 1, &Payload::Random { share }, &mut Random::new(seed));
+        Filler { distinct_share: Some(share), ..filler }
+    }
+
+    /// The payload of the record with this index and byte position in its batch.
+    fn payload(&self, record: usize, position: usize, value_bytes: usize) -> &[u8] {
+        let start = if self.distinct_share.is_some() { position } else { record % self.pool * self.stride };
+        &self.bytes[start..][..value_bytes - STAMP_BYTES]
     }
 
     fn generate(value_bytes_max: usize, pool: usize, payload: &Payload, random: &mut Random) -> Filler {
@@ -73,7 +94,7 @@ impl Filler {
                 bytes.iter_mut().zip(given.iter().cycle()).for_each(|(byte, given)| *byte = *given);
             }
         }
-        Filler { bytes, pool, stride }
+        Filler { bytes, pool, stride, distinct_share: None }
     }
 }
 
@@ -169,6 +190,7 @@ impl BatchTemplate {
             self.lay(key.is_some(), value_bytes, filler);
         }
         let at = self.places[self.count].0 as usize;
+        let stamp = filler.distinct_share.map_or(*stamp, |share| stamp.scrambled(share));
         stamp.write(&mut self.bytes[at..at + STAMP_BYTES]);
         if let Some(key) = key {
             // The value's length stands between both.
@@ -194,7 +216,7 @@ impl BatchTemplate {
         put_varint(&mut self.bytes, zigzag(value_bytes as i64));
         let value = self.bytes.len();
         self.bytes.extend_from_slice(&[0; STAMP_BYTES]);
-        self.bytes.extend_from_slice(filler.payload(self.count, value_bytes));
+        self.bytes.extend_from_slice(filler.payload(self.count, start, value_bytes));
         self.bytes.push(0);
         assert_eq!(self.bytes.len() - start, total, "a record is as long as computed");
         self.places.push((value as u32, self.bytes.len() as u32));
@@ -373,7 +395,7 @@ mod tests {
     #[test]
     fn payloads_repeat_only_after_the_whole_pool() {
         let filler = Filler::generate(100, 3, &Payload::Random { share: 0.5 }, &mut Random::new(1));
-        let repeats = [1, 2, 3].map(|record| filler.payload(record, 100) == filler.payload(0, 100));
+        let repeats = [1, 2, 3].map(|record| filler.payload(record, 0, 100) == filler.payload(0, 0, 100));
         assert_eq!(repeats, [false, false, true]);
     }
 

@@ -21,7 +21,7 @@ impl Buffers {
     /// An empty, unshared batch.
     pub(super) fn template(&self, plan: &Plan) -> Rc<BatchTemplate> {
         let free = self.templates.borrow_mut().pop();
-        free.unwrap_or_else(|| Rc::new(BatchTemplate::new(plan.batch_bytes, plan.sizes.fixed())))
+        free.unwrap_or_else(|| Rc::new(BatchTemplate::new(plan.batch_bytes, plan.has_uniform_records())))
     }
 
     /// Takes a batch's buffer for reuse, unless a socket is still sending it.

@@ -96,12 +96,16 @@ fn write(
     })
 }
 
+/// With topic profiles, one topic's large records must not be written to every partition of the others.
+fn value_bytes(run: &RunContext) -> usize {
+    if run.plan.profiles.is_some() { run.plan.sizes.min } else { run.plan.sizes.max }
+}
+
 fn first_batch(run: &RunContext, identity: Option<(i64, i16)>, partition: usize) -> Vec<u8> {
     let stamp = Stamp { run: run.id, producer: 0, sequence: 0, planned_ns: run.stamp_ns(now_ns()) };
-    let key = (run.plan.keys > 0)
-        .then_some((partition % run.plan.partitions_of(0, run.plan.producers).len()) as u64);
+    let key = (run.plan.keys > 0).then_some((partition % run.plan.producer_partitions(0).len()) as u64);
     let mut template = BatchTemplate::new(run.plan.batch_bytes, true);
-    template.push(&stamp, key, run.plan.sizes.max, &run.filler);
+    template.push(&stamp, key, value_bytes(run), &run.filler);
     let (id, epoch) = identity.unwrap_or((-1, -1));
     let base_sequence = if id < 0 { -1 } else { 0 };
     template.seal(
@@ -119,5 +123,5 @@ fn note(run: &RunContext, tally: &mut RunCounters, partition: usize, base_offset
     tally.records_sent += 1;
     tally.records_acked += 1;
     tally.recorder.count(super::clock::now_ns(), Counts { records_in: 1, ..Counts::default() });
-    tally.bytes_sent += (run.plan.sizes.max + if run.plan.keys > 0 { KEY_BYTES } else { 0 }) as u64;
+    tally.bytes_sent += (value_bytes(run) + if run.plan.keys > 0 { KEY_BYTES } else { 0 }) as u64;
 }

@@ -6,8 +6,11 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `plan`, `validate` | Validated run settings: rate, sizes, clients and duration |
+//! | `placement` | Divides topics and partitions among clients |
 //! | `schedule` | Seeded send times: fixed or Poisson arrivals, steps and bursts |
 //! | `keys`, `random` | Key distributions and the seeded random source |
+//! | `profile`, `traffic` | Per-topic settings, and the records that a producer draws from them |
+//! | `compressibility` | Fits the payload to a compression ratio |
 //! | `stamp` | The 24-byte prefix that identifies each record value |
 //! | `batch_template` | A record batch that is encoded once and patched for each send |
 //! | `clock`, `interval`, `recorder` | Time source, and counts and latency histograms per interval |
@@ -57,6 +60,7 @@ pub mod check;
 pub mod client;
 pub mod clock;
 pub mod cluster_events;
+pub mod compressibility;
 mod connect;
 mod consumer;
 mod coordinator;
@@ -77,12 +81,14 @@ mod login;
 pub mod null;
 mod outcome;
 mod phases;
+mod placement;
 pub mod plan;
 mod poll;
 mod prepare;
 mod produce_request;
 mod producer;
 mod producer_limits;
+pub mod profile;
 mod progress;
 pub mod provision;
 pub(crate) mod random;

@@ -1,11 +1,12 @@
 //! The settings of a run: topics, clients, rate and duration.
 
-use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::access::ConnectionConfig;
 pub use super::keys::KeySpread;
 pub use super::producer_limits::ProducerLimits;
+use super::profile::TopicProfiles;
 pub use super::schedule::{Arrivals, Stage};
 pub use super::slice::Slice;
 pub use super::validate::PlanError;
@@ -233,7 +234,7 @@ pub enum Payload {
         share: f64,
     },
     /// These bytes, again and again; not empty.
-    Bytes(std::sync::Arc<[u8]>),
+    Bytes(Arc<[u8]>),
 }
 
 /// Sizes of record values, uniform between both ends.
@@ -343,6 +344,8 @@ pub struct Plan {
     pub topic_configs: Vec<(String, String)>,
     /// Partitions per topic.
     pub partitions: usize,
+    /// Set if the topics differ. `partitions` and `sizes` are then bounds over all topics.
+    pub profiles: Option<Arc<TopicProfiles>>,
     /// Its replicas; −1 lets the broker choose.
     pub replication: i16,
     /// What is measured.
@@ -441,46 +444,6 @@ pub enum Expiry {
 }
 
 impl Plan {
-    /// Partitions of all topics. The generator numbers them `topic * partitions + partition`.
-    #[must_use]
-    pub fn total_partitions(&self) -> usize {
-        self.topics.saturating_mul(self.partitions)
-    }
-
-    /// The name of each topic. A single topic has no suffix.
-    #[must_use]
-    pub fn topic_names(&self) -> Vec<String> {
-        match self.topics {
-            1 => vec![self.topic.clone()],
-            topics => (0..topics).map(|index| format!("{}-{index}", self.topic)).collect(),
-        }
-    }
-
-    /// The topics of client `index` out of `clients`. As in OpenMessaging Benchmark, each client has one topic. With fewer
-    /// clients than topics, each has several consecutive ones.
-    #[must_use]
-    pub fn topics_of(&self, index: usize, clients: usize) -> Range<usize> {
-        if clients >= self.topics {
-            index % self.topics..index % self.topics + 1
-        } else {
-            index * self.topics / clients..(index + 1) * self.topics / clients
-        }
-    }
-
-    /// The partitions of [`Plan::topics_of`], as flat indexes.
-    #[must_use]
-    pub fn partitions_of(&self, index: usize, clients: usize) -> Range<usize> {
-        let topics = self.topics_of(index, clients);
-        topics.start * self.partitions..topics.end * self.partitions
-    }
-
-    /// The partitions of consumer `index` out of `consumers` under manual assignment. A topic's consumers take its
-    /// partitions round-robin.
-    pub fn assigned_to(&self, index: usize, consumers: usize) -> impl Iterator<Item = usize> + use<> {
-        let sharing = (consumers - index % self.topics).div_ceil(self.topics);
-        self.partitions_of(index, consumers).skip(index / self.topics).step_by(sharing)
-    }
-
     /// The share of the workload that this process runs.
     #[must_use]
     pub fn slice(&self) -> Slice {
@@ -507,9 +470,17 @@ impl Plan {
         self.cpus.first().copied()
     }
 
+    /// Whether all batches have the same layout and payloads, so that a buffer can be reused by patching its stamps.
+    pub(super) fn has_uniform_records(&self) -> bool {
+        self.sizes.fixed() && self.profiles.is_none()
+    }
+
     /// The mean size of a record's value, in bytes.
     #[must_use]
     pub fn value_bytes_mean(&self) -> f64 {
+        if let Some(profiles) = &self.profiles {
+            return profiles.value_bytes_mean();
+        }
         if self.size_weights.is_empty() {
             return self.sizes.mean();
         }

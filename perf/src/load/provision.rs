@@ -1,6 +1,6 @@
 //! Creates, describes and deletes the topics of a run, many per request.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 
 use wire::{ApiKey, ErrorCode, create_topics, delete_topics, list_offsets};
@@ -25,7 +25,12 @@ const TOPICS_PER_REQUEST: usize = 200;
 /// broker confirmed, and no others.
 pub fn create(client: &mut Client, plan: &Plan) -> Result<(), ClientError> {
     let mut created = Vec::new();
-    let result = create_each(client, plan, &mut created);
+    let mut by_count: BTreeMap<usize, Vec<String>> = BTreeMap::new();
+    for (topic, name) in plan.topic_names().into_iter().enumerate() {
+        by_count.entry(plan.partition_count(topic)).or_default().push(name);
+    }
+    let result =
+        by_count.iter().try_for_each(|(count, names)| create_each(client, plan, names, *count, &mut created));
     if result.is_err() && !created.is_empty() {
         // The failure may have broken the connection.
         let deleted = Client::connect_any(&plan.brokers, &plan.access)
@@ -41,11 +46,17 @@ pub fn create(client: &mut Client, plan: &Plan) -> Result<(), ClientError> {
     result
 }
 
-fn create_each(client: &mut Client, plan: &Plan, created: &mut Vec<String>) -> Result<(), ClientError> {
+fn create_each(
+    client: &mut Client,
+    plan: &Plan,
+    names: &[String],
+    partitions: usize,
+    created: &mut Vec<String>,
+) -> Result<(), ClientError> {
     let can_grow = client.versions().of(ApiKey::CreatePartitions).is_some();
-    let initial = if can_grow { plan.partitions.min(RECORDS_PER_REQUEST) } else { plan.partitions };
+    let initial = if can_grow { partitions.min(RECORDS_PER_REQUEST) } else { partitions };
     let per_request = RECORDS_PER_REQUEST / (1 + initial + plan.topic_configs.len());
-    for names in plan.topic_names().chunks(per_request.clamp(1, TOPICS_PER_REQUEST)) {
+    for names in names.chunks(per_request.clamp(1, TOPICS_PER_REQUEST)) {
         let request = creation_request(names, initial as i32, plan.replication, &plan.topic_configs);
         let response: create_topics::Response<'_> = client.call(&request)?;
         let (failed, new): (Vec<_>, Vec<_>) =
@@ -61,10 +72,10 @@ fn create_each(client: &mut Client, plan: &Plan, created: &mut Vec<String>) -> R
             );
         }
         for name in &new {
-            for count in (initial..plan.partitions).step_by(RECORDS_PER_REQUEST) {
+            for count in (initial..partitions).step_by(RECORDS_PER_REQUEST) {
                 // Until it has leaders, the topic may be unknown to the next request.
                 await_topic(client, name, Some(count as i32))?;
-                grow_topic(client, name, (count + RECORDS_PER_REQUEST).min(plan.partitions) as i32)?;
+                grow_topic(client, name, (count + RECORDS_PER_REQUEST).min(partitions) as i32)?;
             }
         }
     }
@@ -125,20 +136,22 @@ pub fn await_leaders(client: &mut Client, plan: &Plan) -> Result<TopicsView, Cli
     loop {
         let (described, nodes) = describe_topics(client, &names)?;
         let mut pending = None;
-        for (name, topic) in names.iter().zip(&described) {
-            if !is_ready(name, topic, plan)? {
-                pending = Some(name);
+        for (index, (name, topic)) in names.iter().zip(&described).enumerate() {
+            let partitions = plan.partition_count(index);
+            if !is_ready(name, topic, partitions, plan)? {
+                pending = Some((name, partitions));
             }
         }
-        let Some(name) = pending else {
+        let Some((name, partitions)) = pending else {
             let ids = described.iter().map(|topic| topic.id);
-            let topics = Topics::new(names.into_iter().zip(ids).collect(), plan.partitions);
+            let topics = Topics::with_counts(names.into_iter().zip(ids).collect(), |topic| {
+                plan.partition_count(topic)
+            });
             return Ok(flatten(topics, described, nodes));
         };
         if Instant::now() > deadline {
             let what = format!(
-                "topic {name} does not have {} partitions with a leader after {LEADERS_TIMEOUT:?}",
-                plan.partitions
+                "topic {name} does not have {partitions} partitions with a leader after {LEADERS_TIMEOUT:?}"
             );
             return Err(refused(what, ErrorCode::LeaderNotAvailable, None::<String>));
         }
@@ -147,12 +160,12 @@ pub fn await_leaders(client: &mut Client, plan: &Plan) -> Result<TopicsView, Cli
 }
 
 /// Whether all partitions have a leader; an error if waiting cannot help.
-fn is_ready(name: &str, topic: &TopicMetadata, plan: &Plan) -> Result<bool, ClientError> {
+fn is_ready(name: &str, topic: &TopicMetadata, partitions: usize, plan: &Plan) -> Result<bool, ClientError> {
     if !plan.existing_topic && topic.error == ErrorCode::UnknownTopicOrPartition {
         return Ok(false);
     }
     topic.check(name)?;
-    let (count, partitions) = (topic.leaders.len(), plan.partitions);
+    let count = topic.leaders.len();
     // A large topic grows in steps, and a broker's metadata may lag.
     let may_grow = count < partitions && (!plan.existing_topic || count == 0);
     if count != partitions && !may_grow {
@@ -169,8 +182,8 @@ pub fn refresh(client: &mut Client, topics: &Topics) -> Result<TopicsView, Clien
 }
 
 fn flatten(topics: Topics, described: Vec<TopicMetadata>, nodes: HashMap<i32, String>) -> TopicsView {
-    let leaders = described.into_iter().flat_map(|mut topic| {
-        topic.leaders.resize(topics.partitions_per_topic(), NO_LEADER);
+    let leaders = described.into_iter().enumerate().flat_map(|(index, mut topic)| {
+        topic.leaders.resize(topics.partition_count(index), NO_LEADER);
         topic.leaders
     });
     TopicsView { leaders: leaders.collect(), topics, nodes }

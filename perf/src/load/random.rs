@@ -33,3 +33,29 @@ impl Random {
         ((u128::from(self.next()) * u128::from(n)) >> 64) as u64
     }
 }
+
+/// Multiples of an irrational number, modulo 1. They cover 0 to 1 evenly, so a few hundred draws match a distribution
+/// much more closely than random numbers do.
+#[derive(Clone, Debug)]
+pub(super) struct EvenSequence {
+    position: u64,
+    step: u64,
+}
+
+impl EvenSequence {
+    /// Steps by the golden ratio.
+    pub(super) fn golden(position: u64) -> EvenSequence {
+        EvenSequence { position, step: 0x9E37_79B9_7F4A_7C15 }
+    }
+
+    /// Steps by the square root of 2, which is uncorrelated with [`EvenSequence::golden`].
+    pub(super) fn root_two(position: u64) -> EvenSequence {
+        EvenSequence { position, step: 0x6A09_E667_F3BC_C909 }
+    }
+
+    /// At least 0 and below 1.
+    pub(super) fn next(&mut self) -> f64 {
+        self.position = self.position.wrapping_add(self.step);
+        (self.position >> 11) as f64 / (1u64 << 53) as f64
+    }
+}

@@ -8,6 +8,17 @@
 //! | 16–23 | planned time, Unix nanoseconds on the workers' common clock |
 //!
 //! All little-endian. What follows is payload, covered by the batch's CRC.
+//!
+//! Consecutive stamps are nearly equal, so small records always compress. To imitate incompressible data, a stamp can
+//! be scrambled reversibly. The top bit of the planned time marks such a stamp.
+
+use super::random::Random;
+
+const SCRAMBLED: u64 = 1 << 63;
+
+/// An odd multiplier and its inverse modulo 2^64.
+const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
+const INVERSE: u64 = 0xF1DE_83E1_9937_733D;
 
 /// Bytes of a stamp: the smallest value that the load sends.
 pub const STAMP_BYTES: usize = 24;
@@ -34,15 +45,40 @@ impl Stamp {
         value[16..24].copy_from_slice(&self.planned_ns.to_le_bytes());
     }
 
+    /// Scrambles the given fraction of all stamps, chosen by their sequence numbers.
+    pub(super) fn scrambled(self, fraction: f64) -> Stamp {
+        let sequence = self.sequence.wrapping_mul(MULTIPLIER);
+        if (sequence as f64) < fraction * u64::MAX as f64 {
+            Stamp { sequence, ..self.masked(sequence) }
+        } else {
+            self
+        }
+    }
+
+    /// Applying the same mask twice restores the stamp.
+    fn masked(self, seed: u64) -> Stamp {
+        let mut mask = Random::new(seed.swap_bytes());
+        Stamp {
+            run: self.run ^ mask.next() as u32,
+            producer: self.producer ^ mask.next() as u32,
+            planned_ns: self.planned_ns ^ (mask.next() | SCRAMBLED),
+            ..self
+        }
+    }
+
     /// Reads the stamp of a value, `None` if it is too short to have one.
     #[must_use]
     pub fn read(value: &[u8]) -> Option<Stamp> {
         let head: &[u8; STAMP_BYTES] = value.first_chunk()?;
-        Some(Stamp {
+        let stamp = Stamp {
             run: u32::from_le_bytes([head[0], head[1], head[2], head[3]]),
             producer: u32::from_le_bytes([head[4], head[5], head[6], head[7]]),
             sequence: u64::from_le_bytes(*head[8..].first_chunk()?),
             planned_ns: u64::from_le_bytes(*head[16..].first_chunk()?),
-        })
+        };
+        if stamp.planned_ns & SCRAMBLED == 0 {
+            return Some(stamp);
+        }
+        Some(Stamp { sequence: stamp.sequence.wrapping_mul(INVERSE), ..stamp.masked(stamp.sequence) })
     }
 }

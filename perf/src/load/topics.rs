@@ -1,11 +1,40 @@
 //! The topics of a run, and the flat partition index that the generator uses for all of them.
 //!
-//! All topics have the same partition count. Partition `p` of topic `t` has the flat index `t * count + p`.
+//! Partitions are numbered consecutively, topic by topic.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use uuid::Uuid;
+
+/// Consecutive numbers for the partitions or producers of several topics. Holds each topic's first number, then the total.
+#[derive(Clone, Debug)]
+pub(super) struct Layout(Arc<[usize]>);
+
+impl Layout {
+    pub(super) fn new(counts: impl Iterator<Item = usize>) -> Layout {
+        let ends = counts.scan(0, |end, count| {
+            *end = count.saturating_add(*end);
+            Some(*end)
+        });
+        Layout(std::iter::once(0).chain(ends).collect())
+    }
+
+    pub(super) fn total(&self) -> usize {
+        self.0[self.0.len() - 1]
+    }
+
+    pub(super) fn range(&self, topics: Range<usize>) -> Range<usize> {
+        self.0[topics.start]..self.0[topics.end]
+    }
+
+    /// The topic of a number, and its index within that topic.
+    pub(super) fn locate(&self, flat: usize) -> (usize, usize) {
+        let topic = self.0.partition_point(|start| *start <= flat) - 1;
+        (topic, flat - self.0[topic])
+    }
+}
 
 /// Maps between flat partition indexes and the topic names and IDs on the wire. Clones share the tables.
 #[derive(Clone, Debug)]
@@ -14,20 +43,26 @@ pub struct Topics {
     ids: Arc<[Uuid]>,
     by_name: Arc<HashMap<String, usize>>,
     by_id: Arc<HashMap<Uuid, usize>>,
-    partitions_per_topic: usize,
+    layout: Layout,
 }
 
 impl Topics {
     /// Builds the table from names and IDs. Brokers without topic IDs report the nil ID.
     #[must_use]
     pub fn new(topics: Vec<(String, Uuid)>, partitions_per_topic: usize) -> Topics {
+        Topics::with_counts(topics, |_| partitions_per_topic)
+    }
+
+    /// Like [`Topics::new`], with a partition count for each topic index.
+    pub(super) fn with_counts(topics: Vec<(String, Uuid)>, count: impl Fn(usize) -> usize) -> Topics {
+        let layout = Layout::new((0..topics.len()).map(count));
         let (names, ids): (Vec<String>, Vec<Uuid>) = topics.into_iter().unzip();
         Topics {
             by_name: Arc::new(names.iter().cloned().zip(0..).collect()),
             by_id: Arc::new(ids.iter().copied().zip(0..).filter(|(id, _)| !id.is_nil()).collect()),
             names: names.into(),
             ids: ids.into(),
-            partitions_per_topic,
+            layout,
         }
     }
 
@@ -37,16 +72,16 @@ impl Topics {
         self.names.len()
     }
 
-    /// The partition count of each topic.
+    /// The partition count of a topic.
     #[must_use]
-    pub fn partitions_per_topic(&self) -> usize {
-        self.partitions_per_topic
+    pub fn partition_count(&self, topic: usize) -> usize {
+        self.layout.range(topic..topic + 1).len()
     }
 
     /// The number of partitions in all topics together.
     #[must_use]
     pub fn partitions(&self) -> usize {
-        self.count() * self.partitions_per_topic
+        self.layout.total()
     }
 
     /// All names, in index order.
@@ -70,7 +105,8 @@ impl Topics {
     /// The topic and the partition within it for a flat index.
     #[must_use]
     pub fn locate(&self, flat: usize) -> (usize, i32) {
-        (flat / self.partitions_per_topic, (flat % self.partitions_per_topic) as i32)
+        let (topic, partition) = self.layout.locate(flat);
+        (topic, partition as i32)
     }
 
     /// Finds a topic in a response, which has either its name or its ID, depending on the API version.
@@ -82,8 +118,7 @@ impl Topics {
     /// The flat index of a topic's partition, or `None` if the partition is out of range.
     #[must_use]
     pub fn flat(&self, topic: usize, partition: i32) -> Option<usize> {
-        let partition = usize::try_from(partition).ok().filter(|p| *p < self.partitions_per_topic)?;
-        Some(topic * self.partitions_per_topic + partition)
+        self.layout.range(topic..topic + 1).nth(usize::try_from(partition).ok()?)
     }
 
     /// Groups items by topic for a request, in ascending topic order. Items of one topic keep their order.

@@ -86,7 +86,7 @@ impl Transactor {
             records: 0,
             unsealed: 0,
             sequences: FxHashMap::default(),
-            partitions: run.plan.partitions_of(index, run.plan.producers),
+            partitions: run.plan.producer_partitions(index),
         }))
     }
 

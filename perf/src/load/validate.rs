@@ -7,7 +7,11 @@ use super::plan::{
     Plan, RECORD_LOCK_DURATION, RTT_MAX, STREAMS_MAX, Stage, THREADS_MAX, TRANSACTION_TIME_MAX,
     TransactionSize, WORKERS_MAX,
 };
+use super::profile::TopicProfile;
 use super::stamp::STAMP_BYTES;
+
+const VALUE_BYTES_MAX: usize = 64 << 20;
+const BATCH_RECORDS_MAX: usize = 1 << 20;
 
 /// A plan that cannot be carried out.
 #[derive(Debug, thiserror::Error, PartialEq)]
@@ -58,6 +62,16 @@ pub enum PlanError {
     ClosedWithoutAcks,
     #[error("every weighted record size needs a weight above 0 and must lie within the record size range")]
     SizeWeights,
+    #[error("topic profile {number}: {reason}")]
+    Profile { number: usize, reason: Box<PlanError> },
+    #[error("weights must be 0, or between 1e-6 and 1e12")]
+    Weight,
+    #[error("partition-weights needs one weight per partition, and at least one above 0")]
+    PartitionWeights,
+    #[error("at least one topic profile needs a weight above 0")]
+    AllTopicsIdle,
+    #[error("a workload with topic profiles always creates its own topics; remove --existing-topic")]
+    ProfilesOnExistingTopic,
     #[error("{what} is not supported with several workers; {advice}")]
     AcrossWorkers { what: &'static str, advice: &'static str },
     #[error("consumer groups that commit offsets require --mode both")]
@@ -81,9 +95,30 @@ fn range(name: &'static str, got: usize, min: usize, max: usize) -> Result<(), P
     if (min..=max).contains(&got) { Ok(()) } else { Err(PlanError::OutOfRange { name, got, min, max }) }
 }
 
+fn check_profile(topic: &TopicProfile) -> Result<(), PlanError> {
+    range("partitions", topic.partitions, 1, PARTITIONS_MAX)?;
+    range("producers", topic.producers, usize::from(topic.weight > 0.0), PRODUCERS_MAX)?;
+    let weights = &topic.partition_weights;
+    if !weights.iter().chain([&topic.weight]).all(|weight| *weight == 0.0 || (1e-6..=1e12).contains(weight)) {
+        return Err(PlanError::Weight);
+    }
+    if !weights.is_empty()
+        && (weights.len() != topic.partitions || weights.iter().all(|weight| *weight == 0.0))
+    {
+        return Err(PlanError::PartitionWeights);
+    }
+    let sizes = topic.sizes.bounds();
+    range("record-size", sizes.min, STAMP_BYTES, VALUE_BYTES_MAX)?;
+    range("record-size", sizes.max, sizes.min, VALUE_BYTES_MAX)?;
+    let Some(records) = topic.batch_records.as_ref().map(|records| records.bounds()) else { return Ok(()) };
+    range("batch-records", records.min, 1, BATCH_RECORDS_MAX)?;
+    range("batch-records", records.max, records.min, BATCH_RECORDS_MAX)
+}
+
 impl Plan {
     /// Checks that the plan makes sense by itself.
     pub fn check(&self) -> Result<(), PlanError> {
+        self.check_profiles()?;
         self.check_sizes()?;
         self.check_counts()?;
         self.check_worker()?;
@@ -122,6 +157,17 @@ impl Plan {
         Ok(())
     }
 
+    fn check_profiles(&self) -> Result<(), PlanError> {
+        let Some(profiles) = &self.profiles else { return Ok(()) };
+        if self.existing_topic {
+            return Err(PlanError::ProfilesOnExistingTopic);
+        }
+        for (number, topic) in (1..).zip(profiles.topics()) {
+            check_profile(topic).map_err(|reason| PlanError::Profile { number, reason: Box::new(reason) })?;
+        }
+        if profiles.producers() == 0 { Err(PlanError::AllTopicsIdle) } else { Ok(()) }
+    }
+
     fn check_sizes(&self) -> Result<(), PlanError> {
         for sizes in self.size_weights.iter().map(|class| class.sizes).chain([self.sizes]) {
             if sizes.min > sizes.max {
@@ -137,7 +183,7 @@ impl Plan {
                 return Err(PlanError::SizeWeights);
             }
         }
-        range("--record-size", self.sizes.max, STAMP_BYTES, 64 << 20)?;
+        range("--record-size", self.sizes.max, STAMP_BYTES, VALUE_BYTES_MAX)?;
         range("--batch-size", self.batch_bytes, 1, 256 << 20)?;
         range("--request-size", self.request_bytes.unwrap_or(1), 1, 256 << 20)
     }
@@ -164,13 +210,18 @@ impl Plan {
         range("--producers", self.producers, 1, PRODUCERS_MAX)?;
         range("--consumers", self.consumers, usize::from(self.mode != Mode::Produce), CLIENTS_MAX)?;
         range("--depth", self.depth, 1, DEPTH_MAX)?;
-        let streams = self.partitions * self.producers.max(self.topics);
+        let streams = match &self.profiles {
+            Some(profiles) => {
+                profiles.topics().iter().map(|topic| topic.partitions * topic.producers.max(1)).sum()
+            }
+            None => self.partitions * self.producers.max(self.topics),
+        };
         range("--partitions times --producers", streams, 1, STREAMS_MAX)?;
         range("--groups", self.groups, 1, CLIENTS_MAX)?;
         range("--groups times --consumers", self.groups * self.consumers, 0, CLIENTS_MAX)?;
         range("--catch-up", self.catch_up, 0, CLIENTS_MAX)?;
         range("--partitions times --producers times --groups", streams * self.groups, 1, STREAMS_MAX)?;
-        range("--batch-records", self.batch_records as usize, 1, 1 << 20)?;
+        range("--batch-records", self.batch_records as usize, 1, BATCH_RECORDS_MAX)?;
         range("--keys", self.keys as usize, 0, self.key_spread.keys_max())
     }
 

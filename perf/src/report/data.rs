@@ -187,8 +187,11 @@ pub struct LoadSettings {
     /// The number of topics.
     #[serde(default = "one_topic")]
     pub topics: u32,
-    /// Partitions of each topic.
+    /// Partitions of each topic; with topic profiles, of the largest.
     pub partitions: u32,
+    /// Partitions of all topics. `None` without topic profiles.
+    #[serde(default)]
+    pub total_partitions: Option<u32>,
     /// Producer connections.
     pub producers: u32,
     /// Consumers of each group.
@@ -227,9 +230,12 @@ impl LoadSettings {
     /// `6 partitions`, or `20 topics × 6 partitions`.
     #[must_use]
     pub fn layout(&self) -> String {
-        let partitions = units::counted(self.partitions.into(), "partition");
+        let partitions = units::counted(self.total_partitions.unwrap_or(self.partitions).into(), "partition");
         match self.topics {
             1 => partitions,
+            topics if self.total_partitions.is_some() => {
+                format!("{}, {partitions}", units::counted(topics.into(), "topic"))
+            }
             topics => format!("{} × {partitions}", units::counted(topics.into(), "topic")),
         }
     }

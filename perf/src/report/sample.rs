@@ -479,6 +479,7 @@ fn record(histogram: &mut Option<Histogram<u64>>, ns: f64) {
 
 fn load() -> LoadSettings {
     LoadSettings {
+        total_partitions: None,
         arrivals: Arrivals::Fixed { records_per_s: RATE as f64 },
         record_bytes: RECORD_BYTES,
         batch_bytes: 16 << 10,

@@ -75,7 +75,7 @@ impl ConsumerAssignment<'_> {
         } else {
             (plan.topic.as_str(), 0..plan.topics, self.of)
         };
-        let partitions = topics.start * plan.partitions..topics.end * plan.partitions;
+        let partitions = plan.partition_range(topics.clone());
         Some(Member::new(MemberConfig {
             membership,
             group_id: run.group_id(prefix, self.group),

@@ -108,14 +108,13 @@ impl Member {
 
     /// The flat indexes of all subscribed partitions.
     pub(in crate::load) fn subscription(&self, run: &RunContext) -> Range<usize> {
-        let per_topic = run.topics.partitions_per_topic();
-        self.config.topics.start * per_topic..self.config.topics.end * per_topic
+        run.plan.partition_range(self.config.topics.clone())
     }
 
     /// Whether the member has the share that it will have once all members have joined.
     pub(in crate::load) fn is_ready(&self, positions: &Positions, run: &RunContext) -> bool {
-        let (owned, per_topic) = (positions.iter().len(), run.topics.partitions_per_topic());
-        self.is_stable() && self.protocol.is_fair_share(owned, self.config.members, per_topic)
+        let owned = positions.iter().len();
+        self.is_stable() && self.protocol.is_fair_share(owned, self.config.members, &run.topics)
     }
 
     fn is_stable(&self) -> bool {

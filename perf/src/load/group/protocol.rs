@@ -91,10 +91,12 @@ impl RebalanceProtocol {
     }
 
     /// Whether a balanced group of `members` could assign this many partitions to one member.
-    pub(super) fn is_fair_share(&self, owned: usize, members: usize, per_topic: usize) -> bool {
-        let topics = self.topics.len();
-        let by_topic = per_topic / members * topics..=per_topic.div_ceil(members) * topics;
-        let overall = per_topic * topics / members..=(per_topic * topics).div_ceil(members);
+    pub(super) fn is_fair_share(&self, owned: usize, members: usize, topics: &Topics) -> bool {
+        let counts = || self.topics.clone().map(|topic| topics.partition_count(topic));
+        let by_topic = counts().map(|count| count / members).sum::<usize>()
+            ..=counts().map(|count| count.div_ceil(members)).sum();
+        let total: usize = counts().sum();
+        let overall = total / members..=total.div_ceil(members);
         match self.kind {
             GroupProtocol::Classic => by_topic.contains(&owned),
             GroupProtocol::Consumer => overall.contains(&owned),
@@ -185,8 +187,8 @@ impl RebalanceProtocol {
             // Only the leader receives members, so the others compute no assignments.
             let members: Result<Vec<_>, _> =
                 response.members.iter().map(MemberSubscription::decode).collect();
-            let count = topics.partitions_per_topic() as i32;
-            let counts = self.topic_names(topics).into_iter().map(|name| (name.to_owned(), count)).collect();
+            let count = |topic| (topics.name(topic).to_owned(), topics.partition_count(topic) as i32);
+            let counts = self.topics.clone().map(count).collect();
             let assignments = assign(&members?, &counts).into_iter();
             self.state = JoinState::Syncing(assignments.map(|(id, a)| (id, encode_assignment(&a))).collect());
         }

@@ -75,6 +75,7 @@ fn plan(broker: &NullBroker) -> Plan {
         topic: "load".to_string(),
         topic_configs: Vec::new(),
         partitions: 3,
+        profiles: None,
         replication: -1,
         mode: Mode::Both,
         pace: Pace::Open { records_per_s: 20_000.0, arrivals: Arrivals::Poisson },

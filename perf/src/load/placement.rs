@@ -1,0 +1,76 @@
+//! Numbers the partitions of a plan and divides them among its clients.
+
+use std::ops::Range;
+
+use super::plan::Plan;
+
+impl Plan {
+    /// Partitions of all topics.
+    #[must_use]
+    pub fn total_partitions(&self) -> usize {
+        self.partition_range(0..self.topics).end
+    }
+
+    /// The flat indexes of the partitions of consecutive topics.
+    pub(super) fn partition_range(&self, topics: Range<usize>) -> Range<usize> {
+        match &self.profiles {
+            Some(profiles) => profiles.partitions.range(topics),
+            None => topics.start * self.partitions..topics.end.saturating_mul(self.partitions),
+        }
+    }
+
+    pub(super) fn partition_count(&self, topic: usize) -> usize {
+        self.partition_range(topic..topic + 1).len()
+    }
+
+    /// The topic and the partition within it for a flat index.
+    #[must_use]
+    pub fn locate(&self, flat: usize) -> (usize, usize) {
+        match &self.profiles {
+            Some(profiles) => profiles.partitions.locate(flat),
+            None => (flat / self.partitions, flat % self.partitions),
+        }
+    }
+
+    /// The flat indexes of the partitions that a producer writes to.
+    #[must_use]
+    pub fn producer_partitions(&self, producer: usize) -> Range<usize> {
+        match &self.profiles {
+            Some(profiles) => profiles.partitions_of(producer),
+            None => self.partitions_of(producer, self.producers),
+        }
+    }
+
+    /// The name of each topic. A single topic has no suffix.
+    #[must_use]
+    pub fn topic_names(&self) -> Vec<String> {
+        match self.topics {
+            1 => vec![self.topic.clone()],
+            topics => (0..topics).map(|index| format!("{}-{index}", self.topic)).collect(),
+        }
+    }
+
+    /// The topics of client `index` out of `clients`. As in OpenMessaging Benchmark, each client has one topic. With fewer
+    /// clients than topics, each has several consecutive ones.
+    #[must_use]
+    pub fn topics_of(&self, index: usize, clients: usize) -> Range<usize> {
+        if clients >= self.topics {
+            index % self.topics..index % self.topics + 1
+        } else {
+            index * self.topics / clients..(index + 1) * self.topics / clients
+        }
+    }
+
+    /// The partitions of [`Plan::topics_of`], as flat indexes.
+    #[must_use]
+    pub fn partitions_of(&self, index: usize, clients: usize) -> Range<usize> {
+        self.partition_range(self.topics_of(index, clients))
+    }
+
+    /// The partitions of consumer `index` out of `consumers` under manual assignment. A topic's consumers take its
+    /// partitions round-robin.
+    pub fn assigned_to(&self, index: usize, consumers: usize) -> impl Iterator<Item = usize> + use<> {
+        let sharing = (consumers - index % self.topics).div_ceil(self.topics);
+        self.partitions_of(index, consumers).skip(index / self.topics).step_by(sharing)
+    }
+}
