@@ -18,7 +18,7 @@ use super::profile::Profiler;
 use super::quantity::DurationArg;
 use super::resolve::{ResolvedLoad, settle};
 use super::target::Target;
-use super::{BenchArgs, cluster, describe, remote, workload};
+use super::{BenchArgs, cluster, describe, workload};
 use crate::exit;
 use crate::load::access::ConnectionConfig;
 use crate::load::client::Client;
@@ -150,13 +150,6 @@ impl BenchSession {
             let plan = &mut settled.plan;
             let mut client = Client::connect_any(&plan.brokers, &plan.access)?;
             plan.partitions = provision::existing_partitions(&mut client, &plan.topic_names())?;
-            match remote::expiry_settings(&mut client, plan) {
-                Ok(settings) => plan.topic_configs = settings,
-                Err(error) => terminal::note(&format!(
-                    "note    cannot read the topic's retention ({}); expired records will count as lost",
-                    exit::sentence(&error)
-                )),
-            }
         }
         if !self.role.is_coordinator() {
             self.place_generator(&mut settled);

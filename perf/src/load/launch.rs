@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use super::LoadError;
 use super::barrier::{BarrierState, Signals, SupervisorEvent};
+use super::check::Retention;
 use super::client::{Client, Versions};
 use super::clock::{CommonClock, now_ns, unique_id};
 use super::cpus::pin;
@@ -93,6 +94,7 @@ struct ThreadInputs<'a> {
     versions: Versions,
     view: TopicsView,
     starts: Vec<i64>,
+    retention: Retention,
     setup: SetupTimes,
     began_ns: u64,
 }
@@ -140,6 +142,7 @@ impl<'a> Launcher<'a> {
             versions,
             view,
             starts,
+            retention: provision::retention(&mut client, plan),
             setup,
             began_ns,
         }))
@@ -215,6 +218,7 @@ impl ThreadInputs<'_> {
         let run = RunContext::new(self.plan, self.run_id, self.clock, &self.view, &self.versions)?;
         let mut event_loop = EventLoop::new(run, thread, reporter, self.stop, &self.signals)?;
         event_loop.tally.ends.clone_from(&self.starts);
+        event_loop.tally.checker.set_retention(self.retention.clone(), self.clock.common_ns(self.began_ns));
         self.failing_together(|| event_loop.connect_producers())?;
         let prepared = event_loop.prepare(self.setup, self.began_ns);
         let mut phases = LoadPhases::new(event_loop, self.plan, &self.starts);

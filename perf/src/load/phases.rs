@@ -313,6 +313,7 @@ impl<'a> LoadPhases<'a> {
         let now = now_ns();
         self.event_loop.tally.recorder.close_window(now);
         self.event_loop.report(now);
+        self.event_loop.tally.checker.set_time(self.event_loop.run.stamp_ns(now));
         let interrupted = self.event_loop.stop.load(Ordering::Relaxed);
         leave_groups(&self.event_loop.consumers, &self.event_loop.run);
         let EventLoop { run, tally, meter, .. } = &self.event_loop;

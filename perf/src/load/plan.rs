@@ -432,17 +432,6 @@ pub struct Plan {
     pub worker: Option<Worker>,
 }
 
-/// Which records a topic may lose before they are read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
-pub enum Expiry {
-    /// None.
-    Never,
-    /// Retention takes the oldest; a reader goes on at a later offset.
-    FromTheStart,
-    /// Compaction takes those whose key came again, from anywhere.
-    Superseded,
-}
-
 impl Plan {
     /// The share of the workload that this process runs.
     #[must_use]
@@ -486,19 +475,6 @@ impl Plan {
         }
         let total: f64 = self.size_weights.iter().map(|size| size.weight).sum();
         self.size_weights.iter().map(|size| size.sizes.mean() * size.weight).sum::<f64>() / total
-    }
-
-    /// Which unread records the topic's settings allow the broker to delete.
-    #[must_use]
-    pub fn expiry(&self) -> Expiry {
-        let any = |is: fn(&str, &str) -> bool| self.topic_configs.iter().any(|(name, value)| is(name, value));
-        if any(|name, value| name == "cleanup.policy" && value.contains("compact")) {
-            Expiry::Superseded
-        } else if any(|name, value| matches!(name, "retention.bytes" | "retention.ms") && value != "-1") {
-            Expiry::FromTheStart
-        } else {
-            Expiry::Never
-        }
     }
 
     /// Bytes of keys and values that a record has in the mean.

@@ -6,11 +6,12 @@ use std::time::Instant;
 use wire::{ApiKey, ErrorCode, create_topics, delete_topics, list_offsets};
 
 use super::access::ConnectionConfig;
+use super::check::{Retention, TopicRetention};
 use super::client::{Client, ClientError};
 use super::plan::Plan;
 use super::setup::{
     LEADERS_POLL, LEADERS_TIMEOUT, NO_LEADER, TIMEOUT_MS, TopicMetadata, await_topic, check,
-    creation_request, describe_topics, grow_topic, refused, topic_configs,
+    configs_by_topic, creation_request, describe_topics, grow_topic, refused, topic_configs,
 };
 use super::topics::{Topics, TopicsView};
 
@@ -20,6 +21,9 @@ const RECORDS_PER_REQUEST: usize = 9_000;
 
 /// Few enough for a broker that handles topics one at a time to respond within the request timeout.
 const TOPICS_PER_REQUEST: usize = 200;
+
+/// More than a record's key and framing, a batch header of its own and a codec's framing add to its value in the log.
+const RECORD_OVERHEAD_BYTES_MAX: usize = 256;
 
 /// Creates all of the plan's topics, and fails if one exists. After a failure, it deletes the topics whose creation the
 /// broker confirmed, and no others.
@@ -119,6 +123,27 @@ pub(super) fn check_not_compacted(client: &mut Client, names: &[String]) -> Resu
         }
     }
     Ok(())
+}
+
+/// The topics' effective cleanup settings, including inherited ones. The plan's fill in what the broker does not report.
+pub(super) fn retention(client: &mut Client, plan: &Plan) -> Retention {
+    let names = plan.topic_names();
+    let mut reported = HashMap::new();
+    let described = names.chunks(TOPICS_PER_REQUEST).try_for_each(|names| {
+        configs_by_topic(client, names, &TopicRetention::CONFIGS).map(|configs| reported.extend(configs))
+    });
+    if let Err(error) = described {
+        eprintln!("note    cannot read the topic's retention ({error}); expired records may count as lost");
+    }
+    // Other producers and transaction markers add an unknown number of bytes.
+    let is_bounded = !plan.existing_topic && plan.transaction.is_none();
+    // A codec can expand incompressible values slightly.
+    let record_bytes_max = (plan.sizes.max + plan.sizes.max / 100 + RECORD_OVERHEAD_BYTES_MAX) as u64;
+    let topics = names.iter().map(|name| {
+        let configs = plan.topic_configs.iter().cloned().chain(reported.remove(name).unwrap_or_default());
+        TopicRetention::new(&configs.collect(), is_bounded.then_some(record_bytes_max))
+    });
+    Retention { topics: topics.collect(), partitions_per_topic: plan.partitions }
 }
 
 fn wrong_partition_count(name: &str, topic: &TopicMetadata, expected: usize) -> ClientError {

@@ -176,7 +176,7 @@ impl RunCounters {
             commits: Commits::new(),
             group_stats: GroupStats::default(),
             share_stats: ShareStats::default(),
-            checker: Checker::new(run_id, plan.producers, plan.expiry(), plan.existing_topic),
+            checker: Checker::new(run_id, plan.producers, plan.existing_topic),
             ledgers: Ledgers::default(),
             setup: None,
             max_records_per_s: None,

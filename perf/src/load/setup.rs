@@ -245,22 +245,29 @@ pub fn topic_configs(
     topic: &str,
     names: &[&str],
 ) -> Result<HashMap<String, String>, ClientError> {
-    /// Kafka's number for a topic among config resources.
-    const TOPIC: i8 = 2;
-    let resource = describe_configs::Resource {
-        resource_type: TOPIC,
-        resource_name: topic,
+    Ok(configs_by_topic(client, &[topic], names)?.into_values().next().unwrap_or_default())
+}
+
+/// [`topic_configs`] of several topics in one request, by topic name.
+pub(super) fn configs_by_topic(
+    client: &mut Client,
+    topics: &[impl AsRef<str>],
+    names: &[&str],
+) -> Result<HashMap<String, HashMap<String, String>>, ClientError> {
+    let resources = topics.iter().map(|topic| describe_configs::Resource {
+        resource_type: describe_configs::RESOURCE_TOPIC,
+        resource_name: topic.as_ref(),
         configuration_keys: Some(names.to_vec()),
-    };
-    let request =
-        describe_configs::Request { resources: vec![resource], ..describe_configs::Request::default() };
+    });
+    let request = describe_configs::Request { resources: resources.collect(), ..Default::default() };
     let response: describe_configs::Response<'_> = client.call(&request)?;
     let mut found = HashMap::new();
     for result in response.results {
+        let topic = result.resource_name.to_string();
         check(format!("cannot describe configs of {topic}"), result.error_code, result.error_message)?;
         let known =
             result.configs.into_iter().filter_map(|c| Some((c.name.into_owned(), c.value?.into_owned())));
-        found.extend(known);
+        found.insert(topic, known.collect());
     }
     Ok(found)
 }

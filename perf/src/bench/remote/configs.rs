@@ -1,21 +1,16 @@
 //! What any broker reports over the Kafka protocol: the cluster's members and the effective settings.
 
-use std::collections::{BTreeSet, HashMap};
-use std::time::Duration;
+use std::collections::HashMap;
 
 use anyhow::ensure;
 use wire::describe_configs::{self, RESOURCE_TOPIC};
 use wire::metadata;
 
 use crate::load::client::{Client, host_port};
-use crate::load::plan::Plan;
 use crate::report::remote::{RemoteBroker, TopicDurability};
 
 /// Topics per request, which keeps responses small.
 const TOPICS_PER_REQUEST: usize = 200;
-
-/// An allowance for the phases of a run that have no fixed length, such as preloading and reading back.
-const UNTIMED_PHASES: Duration = Duration::from_secs(3600);
 
 /// The settings of a resource that have a value, by name.
 pub(super) type Configs = HashMap<String, String>;
@@ -88,23 +83,6 @@ pub(super) fn topic_settings(client: &mut Client, topics: &[String]) -> anyhow::
         )?);
     }
     Ok(weakest(&all))
-}
-
-/// The settings of the plan's existing topics that allow the broker to delete records during the run.
-pub(in crate::bench) fn expiry_settings(
-    client: &mut Client,
-    plan: &Plan,
-) -> anyhow::Result<Vec<(String, String)>> {
-    let mut settings = BTreeSet::new();
-    for chunk in plan.topic_names().chunks(TOPICS_PER_REQUEST) {
-        let keys = ["cleanup.policy", "retention.bytes", "retention.ms"];
-        settings.extend(describe(client, RESOURCE_TOPIC, chunk, &keys)?.into_iter().flatten());
-    }
-    // Nearly every topic has a retention time, but one that outlasts the run cannot explain a missing record.
-    let run_ms = (plan.warm_up + plan.duration).as_millis() * 2 + UNTIMED_PHASES.as_millis();
-    settings
-        .retain(|(name, value)| name != "retention.ms" || value.parse::<u128>().is_ok_and(|ms| ms <= run_ms));
-    Ok(settings.into_iter().collect())
 }
 
 fn weakest(topics: &[Configs]) -> TopicDurability {

@@ -23,6 +23,5 @@ mod sampler;
 mod state;
 
 pub use args::{AdminOverride, RemoteArgs};
-pub(super) use configs::expiry_settings;
 pub use host::probe_host;
 pub(crate) use observer::RemoteObserver;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::evidence::{Evidence, ReaderGroup, SessionEvidence};
 use super::ledger::Ledgers;
 use super::queue::{Acceptance, QueueEvidence};
+use super::retention::Retention;
 use super::sequence_set::SequenceSet;
 use super::span::Span;
 use super::verdict::ReadEnd;
-use crate::load::plan::Expiry;
 use crate::load::stamp::Stamp;
 
 /// Identifies one consumer's ownership of one partition, from assignment to revocation.
@@ -25,6 +25,8 @@ struct Session {
     evidence: SessionEvidence,
     current: Span,
     revoked: bool,
+    /// The scheduled time of the last record read.
+    position_ns: u64,
 }
 
 /// Collects what the consumers of one thread read.
@@ -32,7 +34,10 @@ struct Session {
 pub struct Checker {
     run: u32,
     producers: usize,
-    expiry: Expiry,
+    retention: Retention,
+    /// The start of the run and the current time, on the stamps' clock.
+    began_ns: u64,
+    now_ns: u64,
     existing_topic: bool,
     groups: BTreeSet<ReaderGroup>,
     sessions: Vec<Session>,
@@ -44,12 +49,14 @@ pub struct Checker {
 impl Checker {
     /// `producers` is the total over all workers. Records of other clients are allowed only in an `existing_topic`.
     #[must_use]
-    pub fn new(run: u32, producers: usize, expiry: Expiry, existing_topic: bool) -> Checker {
+    pub fn new(run: u32, producers: usize, existing_topic: bool) -> Checker {
         let (groups, sessions) = (BTreeSet::new(), Vec::new());
         Checker {
             run,
             producers,
-            expiry,
+            retention: Retention::default(),
+            began_ns: 0,
+            now_ns: 0,
             existing_topic,
             groups,
             sessions,
@@ -57,6 +64,16 @@ impl Checker {
             queues: Vec::new(),
             records_read: 0,
         }
+    }
+
+    /// Sets the topics' cleanup settings. No record of the run is older than `began_ns`.
+    pub fn set_retention(&mut self, retention: Retention, began_ns: u64) {
+        (self.retention, self.began_ns) = (retention, began_ns);
+    }
+
+    /// Sets the time by which [`Checker::skip_to`], [`Checker::deliver`] and [`Checker::evidence`] measure a record's age.
+    pub fn set_time(&mut self, now_ns: u64) {
+        self.now_ns = now_ns;
     }
 
     /// Declares a group, so that its records count as unchecked even if it never gets an assignment.
@@ -75,7 +92,7 @@ impl Checker {
             passes: Vec::new(),
             end: ReadEnd::Interrupted,
         };
-        self.sessions.push(Session { evidence, current: Span::at(offset), revoked: false });
+        self.sessions.push(Session { evidence, current: Span::at(offset), revoked: false, position_ns: 0 });
         SessionId(self.sessions.len() - 1)
     }
 
@@ -86,10 +103,11 @@ impl Checker {
 
     /// Checks the value of the next record, and returns its stamp if it belongs to this run.
     pub fn record(&mut self, session: SessionId, value: &[u8]) -> Option<Stamp> {
-        let span = &mut self.sessions[session.0].current;
+        let Session { current: span, position_ns, .. } = &mut self.sessions[session.0];
         match Stamp::read(value).filter(|stamp| stamp.run == self.run) {
             Some(stamp) if (stamp.producer as usize) < self.producers => {
                 span.record(stamp.producer, stamp.sequence);
+                *position_ns = stamp.planned_ns;
                 self.records_read += 1;
                 return Some(stamp);
             }
@@ -111,8 +129,14 @@ impl Checker {
 
     /// Jumps forward to the log start offset.
     pub fn skip_to(&mut self, session: SessionId, offset: i64) {
-        let span = &mut self.sessions[session.0].current;
-        span.skipped += offset.abs_diff(span.end);
+        let Session { evidence, current: span, position_ns, .. } = &mut self.sessions[session.0];
+        let skipped = offset.abs_diff(span.end);
+        span.skipped += skipped;
+        // The last record read was deleted too, so its age shows whether retention can be the cause.
+        let age_ns = self.now_ns.saturating_sub(self.began_ns.max(*position_ns));
+        if self.retention.of(evidence.partition).expires_at_age(age_ns) {
+            span.skipped_by_age += skipped;
+        }
         span.end = offset;
     }
 
@@ -135,7 +159,8 @@ impl Checker {
 
     /// Completes a pass of a repeating consumer and returns the offset at which the next one starts.
     pub fn rewind(&mut self, session: SessionId) -> i64 {
-        let Session { evidence, current, .. } = &mut self.sessions[session.0];
+        let Session { evidence, current, position_ns, .. } = &mut self.sessions[session.0];
+        *position_ns = 0;
         let pass = std::mem::replace(current, Span::at(evidence.origin));
         match evidence.passes.iter_mut().rfind(|(earlier, _)| *earlier == pass) {
             Some((_, times)) => *times += 1,
@@ -147,7 +172,7 @@ impl Checker {
     /// The handle for a partition of a share group, which all its members on this thread use.
     pub fn queue(&mut self, group: ReaderGroup, partition: usize) -> QueueId {
         *self.queue_ids.entry((group, partition as u32)).or_insert_with(|| {
-            self.queues.push(QueueEvidence::default());
+            self.queues.push(QueueEvidence::new(self.began_ns));
             QueueId(self.queues.len() - 1)
         })
     }
@@ -158,6 +183,7 @@ impl Checker {
         match Stamp::read(value).filter(|stamp| stamp.run == self.run) {
             Some(stamp) if (stamp.producer as usize) < self.producers => {
                 queue.deliver(offset, stamp);
+                queue.advance(stamp.planned_ns.max(self.began_ns), self.now_ns);
                 self.records_read += 1;
                 return Some(stamp);
             }
@@ -194,12 +220,19 @@ impl Checker {
             }
             evidence
         };
+        let queue = |id: &QueueId| {
+            let mut queue = self.queues[id.0].clone();
+            queue.advance(self.now_ns, self.now_ns);
+            queue
+        };
         Evidence {
-            expiry: Some(self.expiry),
+            expiry: None,
+            retention: self.retention.clone(),
+            elapsed_ns: self.now_ns.saturating_sub(self.began_ns),
             sent: ledgers.to_vec(),
             groups: self.groups.iter().copied().collect(),
             sessions: self.sessions.iter().map(snapshot).collect(),
-            queues: self.queue_ids.iter().map(|(key, id)| (*key, self.queues[id.0].clone())).collect(),
+            queues: self.queue_ids.iter().map(|(key, id)| (*key, queue(id))).collect(),
             stalled: end == ReadEnd::Stalled,
             interrupted: end == ReadEnd::Interrupted && !self.groups.is_empty(),
         }

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::ledger::SentSequences;
 use super::queue::{self, QueueEvidence};
+use super::retention::{LegacyExpiry, Retention};
 use super::span::Span;
 use super::verdict::{DataCheckCounts, PartitionCheck, ReadEnd, Scope};
-use crate::load::plan::Expiry;
 
 /// A set of consumers that divide the partitions among them. It has the same value in every thread and worker.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -61,7 +61,12 @@ pub(super) struct SessionEvidence {
 /// The input of the data check from one or more threads.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Evidence {
-    pub(super) expiry: Option<Expiry>,
+    pub(super) expiry: Option<LegacyExpiry>,
+    #[serde(default)]
+    pub(super) retention: Retention,
+    /// The length of the whole run, which no record's age exceeds.
+    #[serde(default)]
+    pub(super) elapsed_ns: u64,
     /// Partition, producer and ledger.
     pub(super) sent: Vec<(u32, u32, SentSequences)>,
     pub(super) groups: Vec<ReaderGroup>,
@@ -94,6 +99,10 @@ impl Evidence {
     /// Adds the evidence of another thread or worker of the same run.
     pub fn merge(&mut self, other: Evidence) {
         self.expiry = self.expiry.or(other.expiry);
+        if self.retention.topics.is_empty() {
+            self.retention = other.retention;
+        }
+        self.elapsed_ns = self.elapsed_ns.max(other.elapsed_ns);
         self.sent.extend(other.sent);
         self.groups.extend(other.groups);
         self.groups.sort_unstable();
@@ -130,14 +139,15 @@ impl Evidence {
                 let check = PartitionCheck {
                     sent,
                     scope: group.scope(),
-                    expiry: self.expiry.unwrap_or(Expiry::Never),
+                    retention: self.expiry.map_or_else(|| self.retention.of(*partition), Into::into),
+                    has_all_ledgers: all_slices,
                     origin: sessions.iter().map(|session| session.origin).min().unwrap_or(0),
                     has_all_reads,
                 };
                 counts.add(&match group {
                     ReaderGroup::Share { .. } => {
                         let parts = queues.get(&(*group, *partition)).map_or(&[][..], Vec::as_slice);
-                        queue::judge(&check, parts, self.stalled)
+                        queue::judge(&check, parts, self.stalled, self.elapsed_ns)
                     }
                     _ => judge_sessions(&check, sessions),
                 });

@@ -12,6 +12,7 @@
 //! | `checker` | Collects spans while consumers read |
 //! | `evidence` | The serialisable, mergeable result of one thread |
 //! | `verdict` | Compares a partition's spans with its ledgers |
+//! | `retention` | The deletions that a topic's settings explain |
 //! | `queue` | The evidence and verdict for share groups |
 //!
 //! Memory grows with the number of streams, rebalances and gaps, but not with the number of records or commits. Share
@@ -21,6 +22,7 @@ mod checker;
 mod evidence;
 mod ledger;
 mod queue;
+mod retention;
 mod sequence_set;
 mod span;
 #[cfg(test)]
@@ -31,5 +33,6 @@ pub use checker::{Checker, QueueId, SessionId};
 pub use evidence::{Evidence, ReaderGroup, Verdict};
 pub use ledger::{Ledgers, SentSequences};
 pub use queue::Acceptance;
+pub use retention::{Retention, TopicRetention};
 pub use sequence_set::SequenceSet;
 pub use verdict::{DataCheckCounts, ReadEnd};

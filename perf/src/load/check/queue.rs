@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::sequence_set::SequenceSet;
 use super::span::{Streams, count, pairs};
 use super::verdict::{DataCheckCounts, PartitionCheck};
-use crate::load::plan::Expiry;
+use crate::load::plan::RECORD_LOCK_DURATION;
 use crate::load::stamp::Stamp;
 
 /// The result of accepting records.
@@ -35,9 +35,25 @@ pub(super) struct QueueEvidence {
     confirmed_offsets: SequenceSet,
     unknown_offsets: SequenceSet,
     confirmations: u64,
+    /// The scheduled time of the last record delivered.
+    #[serde(skip)]
+    position_ns: u64,
+    /// The greatest age that such a record reached before the next delivery.
+    #[serde(default)]
+    lag_max_ns: u64,
 }
 
 impl QueueEvidence {
+    pub(super) fn new(began_ns: u64) -> QueueEvidence {
+        QueueEvidence { position_ns: began_ns, ..QueueEvidence::default() }
+    }
+
+    /// Moves on to a record that was scheduled at `position_ns`.
+    pub(super) fn advance(&mut self, position_ns: u64, now_ns: u64) {
+        self.lag_max_ns = self.lag_max_ns.max(now_ns.saturating_sub(self.position_ns));
+        self.position_ns = position_ns;
+    }
+
     pub(super) fn deliver(&mut self, offset: u64, stamp: Stamp) {
         self.deliveries += 1;
         self.delivered_offsets.insert(offset..offset.saturating_add(1));
@@ -57,7 +73,12 @@ impl QueueEvidence {
 }
 
 /// Judges one partition by the evidence of all threads.
-pub(super) fn judge(check: &PartitionCheck<'_>, parts: &[&QueueEvidence], stalled: bool) -> DataCheckCounts {
+pub(super) fn judge(
+    check: &PartitionCheck<'_>,
+    parts: &[&QueueEvidence],
+    stalled: bool,
+    elapsed_ns: u64,
+) -> DataCheckCounts {
     let sum = |of: fn(&QueueEvidence) -> u64| parts.iter().map(|part| of(part)).sum::<u64>();
     let union =
         |of: fn(&QueueEvidence) -> &SequenceSet| SequenceSet::union(parts.iter().map(|part| of(part)));
@@ -69,12 +90,14 @@ pub(super) fn judge(check: &PartitionCheck<'_>, parts: &[&QueueEvidence], stalle
     let unaccepted = unconfirmed.without(&union(|part| &part.unknown_offsets)).count();
     let missing = undelivered + unaccepted;
     let unknown = unconfirmed.count() - unaccepted;
-    let (expired, lost, unchecked) = match check.expiry {
-        _ if !check.has_all_reads => (0, 0, missing + unknown),
-        _ if stalled => (0, missing, unknown),
+    let (expired, lost, unchecked) = if !check.has_all_reads {
+        (0, 0, missing + unknown)
+    } else if stalled {
+        (0, missing, unknown)
+    } else {
+        let expired = missing.min(expired_max(check, parts, elapsed_ns));
         // The group has no lag, so the broker has finished the records with an unknown result.
-        Expiry::Never => (0, missing, 0),
-        Expiry::FromTheStart | Expiry::Superseded => (missing, 0, 0),
+        (expired, missing - expired, 0)
     };
     let stored_twice = delivered.count().saturating_sub(count(&seen));
     let accepted_twice = sum(|part| part.confirmations).saturating_sub(confirmed.count());
@@ -88,6 +111,18 @@ pub(super) fn judge(check: &PartitionCheck<'_>, parts: &[&QueueEvidence], stalle
         unchecked,
         redelivered: sum(|part| part.deliveries).saturating_sub(delivered.count()),
         foreign: sum(|part| part.foreign),
+    }
+}
+
+/// The most records that the topic's settings explain. A broker skips deleted records without notifying the group.
+fn expired_max(check: &PartitionCheck<'_>, parts: &[&QueueEvidence], elapsed_ns: u64) -> u64 {
+    let lag_ns = parts.iter().map(|part| part.lag_max_ns).max().unwrap_or(elapsed_ns);
+    // A locked record keeps ageing while later ones are delivered.
+    let age_ns = lag_ns.saturating_add(RECORD_LOCK_DURATION.as_nanos() as u64).min(elapsed_ns);
+    if check.retention.compacted || check.retention.expires_at_age(age_ns) {
+        u64::MAX
+    } else {
+        check.excess_records()
     }
 }
 

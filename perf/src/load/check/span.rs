@@ -19,6 +19,9 @@ pub(super) struct Span {
     pub(super) foreign: u64,
     /// Offsets that were below the log start offset when the consumer reached them.
     pub(super) skipped: u64,
+    /// Those of them that were skipped while the consumer lagged by `retention.ms`.
+    #[serde(default)]
+    pub(super) skipped_by_age: u64,
     #[serde(with = "pairs")]
     pub(super) seen: Streams,
     /// Sequences that first appeared after a higher one.
@@ -48,6 +51,7 @@ impl Span {
         self.corrupt += next.corrupt;
         self.foreign += next.foreign;
         self.skipped += next.skipped;
+        self.skipped_by_age += next.skipped_by_age;
         for (producer, sequences) in &next.seen {
             let seen = self.seen.entry(*producer).or_default();
             let mut late = next.reordered.get(producer).cloned().unwrap_or_default();

@@ -1,7 +1,6 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::load::plan::Expiry;
 use crate::load::random::Random;
 use crate::load::stamp::{STAMP_BYTES, Stamp};
 
@@ -34,7 +33,7 @@ impl Simulation {
     fn run(seed: u64, faults: u64, loses_commits: bool) -> Simulation {
         let mut simulation = Simulation {
             random: Random::new(seed),
-            checkers: std::array::from_fn(|_| Checker::new(RUN, SLICES, Expiry::Never, true)),
+            checkers: std::array::from_fn(|_| Checker::new(RUN, SLICES, true)),
             ledgers: Default::default(),
             expected: DataCheckCounts::default(),
         };
@@ -178,8 +177,8 @@ struct SingleStream {
 
 impl SingleStream {
     /// The producer sent ten records, the first three before the load.
-    fn new(group: ReaderGroup, expiry: Expiry) -> SingleStream {
-        let (mut checker, mut ledgers) = (Checker::new(RUN, 1, expiry, false), Ledgers::default());
+    fn new(group: ReaderGroup) -> SingleStream {
+        let (mut checker, mut ledgers) = (Checker::new(RUN, 1, false), Ledgers::default());
         ledgers.stream(0, 0).next = 3;
         ledgers.mark_prepared();
         ledgers.stream(0, 0).next = 10;
@@ -203,25 +202,75 @@ impl SingleStream {
     }
 }
 
+const MINUTE_NS: u64 = 60_000_000_000;
+
+/// One topic with this setting, whose records take at most 100 bytes.
+fn retention(setting: &str) -> Retention {
+    let (name, value) = setting.split_once('=').unwrap();
+    let topic = TopicRetention::new(&[(name.to_string(), value.to_string())].into(), Some(100));
+    Retention { topics: vec![topic], partitions_per_topic: 1 }
+}
+
 #[test]
 fn deleted_records_are_lost_unless_the_topic_settings_explain_them() {
-    for (expiry, end, expired_and_lost) in [
-        (Expiry::Never, ReadEnd::CaughtUp, (0, 4)),
-        (Expiry::FromTheStart, ReadEnd::CaughtUp, (3, 1)),
-        (Expiry::Superseded, ReadEnd::CaughtUp, (4, 0)),
-        (Expiry::Superseded, ReadEnd::Stalled, (0, 4)),
+    for (setting, end, expired_and_lost) in [
+        ("retention.ms=-1", ReadEnd::CaughtUp, (0, 4)),
+        ("retention.ms=604800000", ReadEnd::CaughtUp, (0, 4)),
+        ("retention.ms=60000", ReadEnd::CaughtUp, (3, 1)),
+        ("retention.bytes=500", ReadEnd::CaughtUp, (3, 1)),
+        ("retention.bytes=800", ReadEnd::CaughtUp, (2, 2)),
+        ("retention.bytes=1000", ReadEnd::CaughtUp, (0, 4)),
+        ("cleanup.policy=compact", ReadEnd::CaughtUp, (4, 0)),
+        ("cleanup.policy=compact", ReadEnd::Stalled, (0, 4)),
     ] {
-        let mut stream = SingleStream::new(TAIL, expiry);
+        let mut stream = SingleStream::new(TAIL);
+        stream.checker.set_retention(retention(setting), 0);
+        stream.checker.set_time(MINUTE_NS);
         stream.checker.skip_to(stream.session, 3);
         stream.read(4..10);
         let found = stream.counts(end);
-        assert_eq!((found.expired, found.lost), expired_and_lost, "{expiry:?}");
+        assert_eq!((found.expired, found.lost), expired_and_lost, "{setting}");
     }
 }
 
 #[test]
+fn a_run_that_outlasts_the_retention_time_excuses_only_lagging_consumers() {
+    let share = ReaderGroup::Share { index: 0, skips_prepared: false };
+    for (lag_minutes, expired_and_lost) in [(0, (0, 2)), (5, (2, 0))] {
+        let SingleStream { mut checker, ledgers, session } = SingleStream::new(TAIL);
+        checker.set_retention(retention("retention.ms=300000"), 0);
+        checker.expect_group(share);
+        let queue = checker.queue(share, 0);
+        // One record per minute. Both groups miss record 8.
+        for sequence in (0..10).filter(|sequence| *sequence != 8) {
+            let mut value = [0; STAMP_BYTES];
+            Stamp { run: RUN, producer: 0, sequence, planned_ns: sequence * MINUTE_NS }.write(&mut value);
+            checker.set_time((sequence + lag_minutes) * MINUTE_NS);
+            checker.skip_to(session, sequence as i64);
+            checker.record(session, &value);
+            checker.advance(session, sequence as i64 + 1);
+            checker.deliver(queue, sequence, &value);
+            checker.accept(queue, &vec![(sequence, sequence + 1)].into(), Acceptance::Confirmed);
+        }
+        let found = checker.evidence(&ledgers, ReadEnd::CaughtUp).verdict(true).total;
+        assert_eq!((found.expired, found.lost), expired_and_lost, "{lag_minutes}");
+    }
+}
+
+#[test]
+fn a_worker_result_without_retention_limits_keeps_its_verdict() {
+    let mut stream = SingleStream::new(TAIL);
+    stream.checker.skip_to(stream.session, 3);
+    stream.read(3..10);
+    let mut stored = serde_json::to_value(stream.evidence(ReadEnd::CaughtUp)).unwrap();
+    stored.as_object_mut().unwrap().retain(|key, _| key != "retention" && key != "elapsed_ns");
+    stored["expiry"] = "FromTheStart".into();
+    assert_eq!(serde_json::from_value::<Evidence>(stored).unwrap().verdict(true).total.expired, 3);
+}
+
+#[test]
 fn an_interrupted_read_finds_gaps_and_leaves_the_rest_unchecked() {
-    let mut stream = SingleStream::new(ReaderGroup::ReadBack, Expiry::Never);
+    let mut stream = SingleStream::new(ReaderGroup::ReadBack);
     stream.read([1, 3]);
     let verdict = stream.evidence(ReadEnd::Interrupted).verdict(false);
     assert_eq!((verdict.total.lost, verdict.total.unchecked, verdict.read_back_lost), (2, 6, None));
@@ -230,7 +279,7 @@ fn an_interrupted_read_finds_gaps_and_leaves_the_rest_unchecked() {
 
 #[test]
 fn records_skipped_by_a_wrong_committed_offset_are_lost() {
-    let mut stream = SingleStream::new(TAIL, Expiry::Never);
+    let mut stream = SingleStream::new(TAIL);
     stream.read(0..4);
     stream.checker.revoke(stream.session);
     assert_eq!(stream.counts(ReadEnd::Stalled).unchecked, 6, "the partition has no owner");
@@ -241,7 +290,7 @@ fn records_skipped_by_a_wrong_committed_offset_are_lost() {
 
 #[test]
 fn unknown_records_in_a_new_topic_are_corrupt() {
-    let mut stream = SingleStream::new(TAIL, Expiry::Never);
+    let mut stream = SingleStream::new(TAIL);
     for unknown in [&value(1, 0, 0)[..], &value(RUN, 1, 0), b"short"] {
         assert_eq!(stream.checker.record(stream.session, unknown), None);
     }
@@ -251,14 +300,14 @@ fn unknown_records_in_a_new_topic_are_corrupt() {
 
 #[test]
 fn a_group_that_skips_the_preload_does_not_miss_it() {
-    let mut stream = SingleStream::new(ReaderGroup::Tail { index: 0, skips_prepared: true }, Expiry::Never);
+    let mut stream = SingleStream::new(ReaderGroup::Tail { index: 0, skips_prepared: true });
     stream.read(4..10);
     assert_eq!(stream.counts(ReadEnd::CaughtUp).lost, 1);
 }
 
 #[test]
 fn every_pass_is_checked_and_equal_passes_are_stored_once() {
-    let mut stream = SingleStream::new(ReaderGroup::Repeat(0), Expiry::Never);
+    let mut stream = SingleStream::new(ReaderGroup::Repeat(0));
     for records in [3, 2, 3, 2, 3] {
         stream.read(0..records);
         stream.checker.rewind(stream.session);
@@ -272,7 +321,7 @@ fn every_pass_is_checked_and_equal_passes_are_stored_once() {
 #[test]
 fn evidence_does_not_grow_with_records_or_commits() {
     let size = |records| {
-        let mut stream = SingleStream::new(TAIL, Expiry::Never);
+        let mut stream = SingleStream::new(TAIL);
         for sequence in 0..records {
             stream.read([sequence]);
             stream.checker.commit_sent(stream.session);
@@ -286,7 +335,7 @@ fn evidence_does_not_grow_with_records_or_commits() {
 /// Checks three records of a queue. Each delivery, given as offset, sequence and result, is on a worker of its own.
 fn queue_verdict(deliveries: &[(u64, u64, Acceptance)], end: ReadEnd) -> DataCheckCounts {
     let group = ReaderGroup::Share { index: 0, skips_prepared: false };
-    let checker = || Checker::new(RUN, 1, Expiry::Never, false);
+    let checker = || Checker::new(RUN, 1, false);
     let (mut first, mut ledgers) = (checker(), Ledgers::default());
     first.expect_group(group);
     ledgers.stream(0, 0).next = 3;

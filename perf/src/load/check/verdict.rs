@@ -1,6 +1,6 @@
 //! Compares what one group read from one partition with what was sent to it.
 //!
-//! If the topic's settings enable retention, a consumer that skipped n offsets may miss n records, which count as
+//! If the run reached a retention limit, a consumer that skipped n offsets may miss n records, which count as
 //! expired. Compaction can remove any record, so all gaps in a compacted topic count as expired. Any other gap is a loss,
 //! including one that DeleteRecords made.
 
@@ -10,9 +10,9 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::SentSequences;
+use super::retention::TopicRetention;
 use super::sequence_set::SequenceSet;
 use super::span::{Span, Streams, best_cover, count};
-use crate::load::plan::Expiry;
 
 /// The result of the data check, summed over all consumer groups.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -103,7 +103,9 @@ pub(super) struct PartitionCheck<'a> {
     /// By producer.
     pub(super) sent: &'a BTreeMap<u32, &'a SentSequences>,
     pub(super) scope: Scope,
-    pub(super) expiry: Expiry,
+    pub(super) retention: TopicRetention,
+    /// Whether `sent` includes the producers of every worker.
+    pub(super) has_all_ledgers: bool,
     /// The offset at which the group began.
     pub(super) origin: i64,
     /// Whether the spans include every read. Otherwise an unknown consumer may have read the offsets between them.
@@ -124,10 +126,11 @@ impl PartitionCheck<'_> {
         let duplicate = worst(Span::duplicates);
         let read = count(&seen) + duplicate;
         let (missing, unread) = self.missing(&seen, &self.passed(&cover, end));
-        let expired = match self.expiry {
-            Expiry::FromTheStart => missing.min(worst(|span| span.skipped)),
-            Expiry::Superseded if end != ReadEnd::Stalled => missing,
-            Expiry::Superseded | Expiry::Never => 0,
+        let expired = if self.retention.compacted && end != ReadEnd::Stalled {
+            missing
+        } else {
+            let explained = worst(|span| span.skipped_by_age).saturating_add(self.excess_records());
+            missing.min(worst(|span| span.skipped)).min(explained)
         };
         let without_ledger = seen.iter().filter(|(producer, _)| !self.sent.contains_key(producer));
         DataCheckCounts {
@@ -142,6 +145,12 @@ impl PartitionCheck<'_> {
             redelivered: spans.iter().map(|span| span.records).sum::<u64>().saturating_sub(read),
             foreign: worst(|span| span.foreign),
         }
+    }
+
+    /// The most records that `retention.bytes` may have deleted.
+    pub(super) fn excess_records(&self) -> u64 {
+        let sent = self.sent.values().map(|sent| sent.next).fold(0, u64::saturating_add);
+        self.retention.excess_records(if self.has_all_ledgers { sent } else { u64::MAX })
     }
 
     /// The sequences whose place in the log the consumers are known to have passed.

@@ -275,6 +275,7 @@ impl Fetcher {
                         if self.role == Role::Tail {
                             tally.recorder.correct_lag(now_ns(), position.offset - start.offset);
                         }
+                        tally.checker.set_time(run.stamp_ns(now_ns()));
                         tally.checker.skip_to(position.session, start.offset.min(position.until));
                         (position.offset, effects.advanced) = (start.offset, true);
                     }

@@ -92,10 +92,12 @@ impl RecordSource for QueueSource {
         self.fetchers
             .values()
             .filter_map(ShareFetcher::paused_until_ns)
+            .chain(self.worker.next_due_ns())
             .fold(self.member.next_due_ns(now_ns), u64::min)
     }
 
     fn tick(&mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64) -> Result<(), LoadError> {
+        self.worker.count_processed(now_ns, tally);
         self.fetchers.values_mut().for_each(|fetcher| fetcher.tick(now_ns));
         let assignments = self.member.membership().assignments();
         self.member.tick(run, now_ns)?;

@@ -1,5 +1,7 @@
 //! The simulated application of a share consumer. It processes one record at a time, and uses no CPU to do so.
 
+use std::collections::VecDeque;
+
 use engine::record::Record;
 use uuid::Uuid;
 use wire::share_fetch::PartitionData;
@@ -10,6 +12,9 @@ use crate::load::interval::{Counts, LatencyKind};
 use crate::load::plan::QueueSettings;
 use crate::load::run::{RunContext, RunCounters};
 use crate::load::share::{AcknowledgeType, Acknowledgements, CorruptBatch, for_each_acquired};
+
+/// Processed records are counted at most this often, so that fast workers do not wake the thread for each record.
+const COUNT_INTERVAL_NS: u64 = 5_000_000;
 
 /// Accepted records of one partition that await the broker's confirmation.
 #[derive(Debug)]
@@ -45,17 +50,33 @@ pub(super) struct QueueWorker {
     settings: QueueSettings,
     /// When it will have processed all records that it has received.
     free_ns: u64,
+    /// The completion time and size of each record that has not been counted yet: at most one fetch per leader.
+    in_progress: VecDeque<(u64, u64)>,
     /// Grows by the release fraction with each first delivery, and a release costs 1.
     release_credit: f64,
 }
 
 impl QueueWorker {
     pub(super) fn new(group: ReaderGroup, settings: QueueSettings) -> QueueWorker {
-        QueueWorker { group, settings, free_ns: 0, release_credit: 0.0 }
+        QueueWorker { group, settings, free_ns: 0, in_progress: VecDeque::new(), release_credit: 0.0 }
     }
 
     pub(super) fn free_ns(&self) -> u64 {
         self.free_ns
+    }
+
+    /// When [`QueueWorker::count_processed`] should be called next.
+    pub(super) fn next_due_ns(&self) -> Option<u64> {
+        self.in_progress.front().map(|(done_ns, _)| done_ns.next_multiple_of(COUNT_INTERVAL_NS))
+    }
+
+    /// Adds the records whose processing has ended to the throughput.
+    pub(super) fn count_processed(&mut self, now_ns: u64, tally: &mut RunCounters) {
+        while let Some(&(done_ns, bytes_out)) = self.in_progress.front().filter(|(at_ns, _)| *at_ns <= now_ns)
+        {
+            self.in_progress.pop_front();
+            tally.recorder.count(done_ns, Counts { records_out: 1, bytes_out, ..Counts::default() });
+        }
     }
 
     /// Checks, measures and acknowledges the records of a partition with the flat index `flat`.
@@ -69,7 +90,8 @@ impl QueueWorker {
         tally: &mut RunCounters,
     ) -> AcceptedRecords {
         let queue = tally.checker.queue(self.group, flat);
-        let (mut offsets, mut counts) = (SequenceSet::default(), Counts::default());
+        tally.checker.set_time(run.stamp_ns(received_ns));
+        let mut offsets = SequenceSet::default();
         let process = |record: &Record<'_>, delivery_count| {
             let (offset, value) = (record.offset.0 as u64, record.value.unwrap_or_default());
             let began_ns = self.free_ns.max(received_ns);
@@ -83,15 +105,14 @@ impl QueueWorker {
             if let Some(planned_ns) = stamp.map(|stamp| run.local_ns(stamp.planned_ns)) {
                 tally.recorder.latency(LatencyKind::EndToEnd, planned_ns, planned_ns, began_ns);
             }
-            counts.records_out += 1;
-            counts.bytes_out += (value.len() + record.key.map_or(0, <[u8]>::len)) as u64;
+            let bytes = value.len() + record.key.map_or(0, <[u8]>::len);
+            self.in_progress.push_back((self.free_ns, bytes as u64));
             offsets.insert(offset..offset.saturating_add(1));
             Ok(AcknowledgeType::Accept)
         };
         if let Err(CorruptBatch) = for_each_acquired(topic_id, data, acknowledgements, process) {
             tally.checker.corrupt_delivery(queue);
         }
-        tally.recorder.count(received_ns, counts);
         AcceptedRecords { flat, queue, offsets }
     }
 
