@@ -114,7 +114,7 @@ fn write_trend(dir: &Path, run: &Run) -> anyhow::Result<()> {
         }
         (dir.join(format!("nightly-{day}")), report)
     };
-    let history = RunHistory { runs: (0..30).map(nightly).collect(), warnings: Vec::new() };
+    let history = RunHistory { runs: (0..30).map(nightly).collect(), ..RunHistory::default() };
     let document =
         TrendDocument::new(dir, &history, &TrendOptions { threshold: 0.05, ..TrendOptions::default() });
     std::fs::write(dir.join("trend.json"), serde_json::to_string_pretty(&document)?)?;

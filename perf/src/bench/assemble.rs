@@ -8,6 +8,7 @@ use crate::load::Outcome;
 use crate::load::plan::Plan;
 use crate::report::Run;
 use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint, SCHEMA_VERSION, Verdict};
+use crate::report::identity;
 use crate::report::json::RunReport;
 
 /// A report that describes the load, the broker and the machine. [`measured`] adds the figures.
@@ -22,7 +23,7 @@ pub(super) fn description(
     RunReport {
         schema_version: SCHEMA_VERSION,
         run_id: String::new(),
-        tool_version: env!("CARGO_PKG_VERSION").to_string(),
+        tool_version: identity::build().to_string(),
         workload: settled.name.clone(),
         duration_s: plan.duration.as_secs_f64(),
         command_line: describe::command_line(settled, args),
@@ -94,8 +95,8 @@ pub(super) fn measured(base: RunReport, plan: &Plan, outcome: &Outcome) -> Run {
 }
 
 /// Computes percentiles and the verdict, and checks the limits.
-pub(super) fn judged(run: Run, slos: &[Slo]) -> Run {
+pub(super) fn judged(run: Run, outcome: &Outcome, slos: &[Slo]) -> Run {
     let mut run = run.concluded();
-    run.document.slo = slo::judge(slos, &run.document);
+    run.document.slo = slo::judge(slos, &run, outcome);
     run
 }

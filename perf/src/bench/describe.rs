@@ -9,22 +9,21 @@ use crate::load::cpus::usable_cpus;
 use crate::load::plan::{Pace, Plan};
 use crate::report;
 use crate::report::data::{BrokerFacts, MachineFingerprint, Origin, Setting};
+use crate::report::identity;
 use crate::report::terminal;
 use crate::security::secrets::redacted;
 
 /// Prints the machine, broker and load to standard error.
 pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broker: &BrokerFacts) {
     let plan = &settled.plan;
-    eprintln!("ringlog {}  bench \"{}\"", env!("CARGO_PKG_VERSION"), settled.name);
+    eprintln!("ringlog {}  bench \"{}\"", identity::build(), identity::title(&settled.name, broker));
     terminal::note(&super::floors::machine_line(machine));
     let cores: std::collections::BTreeSet<_> = broker.cores.iter().collect();
     let cores = cores.into_iter().map(u32::to_string).collect::<Vec<_>>().join(",");
     let pinned = if cores.is_empty() { String::new() } else { format!(" on core {cores}") };
     let place = broker.pid.map(|pid| format!(" · pid {pid}")).unwrap_or_default();
     let generator = generator_label(plan);
-    let name =
-        if broker.name == BrokerFacts::UNKNOWN { String::new() } else { format!("{} at ", broker.name) };
-    terminal::note(&format!("broker  {name}{}{place}{pinned}{generator}", broker.address));
+    terminal::note(&format!("broker  {}{place}{pinned}{generator}", identity::target(broker)));
     let way = if plan.rtt.is_zero() { String::new() } else { format!(" · rtt +{}", DurationArg(plan.rtt)) };
     terminal::note(&format!(
         "load    {} · {} · {} · {} producers · {} · acks={}{way}{} · warm-up {}",

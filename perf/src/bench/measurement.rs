@@ -179,7 +179,7 @@ impl<'a> RunObserver<'a> {
         let intervals = std::mem::take(&mut outcome.measured.intervals);
         let mut run = Run { intervals, ..self.report(&outcome) };
         run.document.partial_reasons = vec!["still running, or killed".to_string()];
-        let run = assemble::judged(run, &self.load.settled.slos);
+        let run = assemble::judged(run, &outcome, &self.load.settled.slos);
         if let Err(error) = save(self.load.role, &run, &outcome, self.load.dir) {
             eprintln!("ringlog: {}; the run continues", sentence(&error));
         }
@@ -194,7 +194,7 @@ impl<'a> RunObserver<'a> {
             let reason = "no broker was killed: the run ended too early, or no partition leader was found";
             run.document.validity.reasons.push(reason.to_string());
         }
-        assemble::judged(run, &self.load.settled.slos)
+        assemble::judged(run, outcome, &self.load.settled.slos)
     }
 
     fn report(&mut self, outcome: &Outcome) -> Run {

@@ -61,5 +61,5 @@ fn merge(files: Vec<WorkerFile>) -> anyhow::Result<(Run, Outcome)> {
     let outcome = load::merge(slices)?;
     let mut run = assemble::measured(base, &settled.plan, &outcome);
     results::annotate(&mut run.document, &summaries, outcome.result.slice.count);
-    Ok((assemble::judged(run, &settled.slos), outcome))
+    Ok((assemble::judged(run, &outcome, &settled.slos), outcome))
 }

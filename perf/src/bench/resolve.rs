@@ -153,7 +153,12 @@ pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> Resolve
         threads_auto: threads == Some(ThreadsArg::Auto),
         nodes,
         kill_one,
-        name: flags.name.as_deref().or(file.name.as_deref()).unwrap_or("embedded-default").to_string(),
+        name: flags
+            .name
+            .as_deref()
+            .or(file.name.as_deref())
+            .unwrap_or(crate::report::identity::DEFAULT_WORKLOAD)
+            .to_string(),
         slos: slos(&mut p),
         payload_file: p.maybe("payload-file", |k| &k.payload_file).map(PathBuf::from),
         warm_like: p.maybe("warmup-like", |k| &k.warmup_like).map(PathBuf::from),

@@ -5,7 +5,7 @@ use anyhow::Context;
 use super::replication::SingleReplicaBaseline;
 use super::run_floors::RunFloors;
 use super::session::BenchSession;
-use super::{BenchArgs, first_run};
+use super::{BenchArgs, first_run, slo};
 use crate::exit;
 use crate::exit::sentence;
 use crate::load::Outcome;
@@ -38,6 +38,7 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) ->
     let out = session.out().to_path_buf();
     let mut turns = SingleReplicaBaseline::beside(&settled, &args.knobs);
     turns.as_mut().map_or(Ok(()), |turns| turns.take(&mut session))?;
+    let slos = settled.slos.clone();
     let measured = session.measure(&args.knobs, settled, None);
     let measured = measured.and_then(|(mut run, outcome)| {
         around.after(args, &mut run.document)?;
@@ -49,6 +50,8 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) ->
             }
             turns.compare(&mut run);
         }
+        // A limit may name a figure that was just added.
+        run.document.slo = slo::judge(&slos, &run, &outcome);
         Ok((run, outcome))
     });
     let stopped = session.stop();
@@ -79,12 +82,15 @@ fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) ->
 /// takes precedence over a violated limit, which it may have caused.
 pub(super) fn exit_code(report: &RunReport, outcome: &Outcome) -> u8 {
     let verdict = report.verdict.exit_code();
-    let broken = report.slo.iter().any(|slo| !slo.held);
+    // A single worker leaves the limits that it cannot measure to `report merge`.
+    let broken = report.slo.iter().any(|slo| !slo.held && (outcome.all_slices || slo.value.is_some()));
+    let is_late = verdict == exit::INVALID && validity::is_late(report.validity.late_share);
     match &outcome.failure {
         _ if verdict == exit::DATA_CHECK => verdict,
         Some(failure) => exit::of_load(failure),
         None if outcome.interrupted => exit::INTERRUPTED,
-        None if broken && !validity::is_late(report.validity.late_share) => exit::SLO,
+        None if report.partial => exit::INVALID,
+        None if broken && !is_late => exit::SLO,
         None => verdict,
     }
 }

@@ -5,16 +5,38 @@
 use std::fmt;
 use std::str::FromStr;
 
+use hdrhistogram::Histogram;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::quantity::{Bytes, DurationArg, Fraction};
 use super::workload::nearest;
-use crate::report::data::SloResult;
-use crate::report::json::RunReport;
+use crate::load::Outcome;
+use crate::report::Run;
+use crate::report::data::{CheckVerdict, SloResult};
+use crate::report::percentile::Percentile;
 
 /// Every key of a report: the list that its schema is tested against.
 const KEYS: &str = include_str!("../../tests/data/report_keys.txt");
+
+type HistogramOf = for<'a> fn(&'a Run, &'a Outcome) -> Option<&'a Histogram<u64>>;
+
+/// The distributions of a report whose samples are available, so that a limit can name any of their percentiles.
+const HISTOGRAMS: [(&str, HistogramOf); 10] = [
+    ("produce.response_us", |run, _| run.latency.produce_response.as_ref()),
+    ("produce.service_us", |run, _| run.latency.produce_service.as_ref()),
+    ("end_to_end_us", |run, _| run.latency.end_to_end.as_ref()),
+    ("fetch_us", |run, _| run.latency.fetch.as_ref()),
+    ("transactions.commit_us", |_, outcome| Some(&outcome.transactions.as_ref()?.1.commit)),
+    ("transactions.pause_us", |_, outcome| Some(&outcome.transactions.as_ref()?.1.pause)),
+    ("consumer_groups.commit_us", |_, outcome| Some(&outcome.groups.as_ref()?.commit)),
+    ("consumer_groups.join_us", |_, outcome| Some(&outcome.groups.as_ref()?.join)),
+    ("consumer_groups.rebalance_pause_us", |_, outcome| Some(&outcome.groups.as_ref()?.rebalance_pause)),
+    ("consumer_groups.lag_records", |_, outcome| Some(&outcome.groups.as_ref()?.lag)),
+];
+
+/// These are 0 without a complete data check, which proves nothing.
+const FAULT_COUNTS: [&str; 4] = ["check.lost", "check.duplicate", "check.reordered", "check.corrupt"];
 
 /// How a figure must stand to its limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,7 +108,10 @@ impl Slo {
     /// A limit such as `< 3ms` on the figure `key`.
     fn new(key: &str, limit: &str) -> Result<Slo, String> {
         let (key, text) = (key.trim(), limit.trim());
-        if !figures().any(|figure| figure == key) {
+        let canonical =
+            split_percentile(key).map(|(path, percentile)| format!("{path}.{}", percentile.key()));
+        let key = canonical.as_deref().unwrap_or(key);
+        if histogram_percentile(key).is_none() && !figures().any(|figure| figure == key) {
             let near = nearest(key, figures());
             let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
             return Err(format!("{key} is not a metric in report.json{hint}"));
@@ -103,8 +128,19 @@ impl Slo {
         &self.key
     }
 
-    fn judge(&self, document: &Value) -> SloResult {
-        let value = document.pointer(&format!("/{}", self.key.replace('.', "/"))).and_then(Value::as_f64);
+    fn value(&self, document: &Value, run: &Run, outcome: &Outcome) -> Option<f64> {
+        if let Some((histogram_of, percentile)) = histogram_percentile(&self.key) {
+            let value = percentile.value(histogram_of(run, outcome)?)? as f64;
+            return Some(if Unit::of(&self.key) == Unit::Microseconds { value / 1e3 } else { value });
+        }
+        if run.document.check.verdict == CheckVerdict::NotChecked && FAULT_COUNTS.contains(&self.key()) {
+            return None;
+        }
+        document.pointer(&format!("/{}", self.key.replace('.', "/")))?.as_f64()
+    }
+
+    fn judge(&self, document: &Value, run: &Run, outcome: &Outcome) -> SloResult {
+        let value = self.value(document, run, outcome);
         let holds = |value: f64| match self.order {
             LimitOperator::Below => value < self.limit,
             LimitOperator::AtMost => value <= self.limit,
@@ -112,14 +148,25 @@ impl Slo {
             LimitOperator::AtLeast => value >= self.limit,
         };
         let (key, limit) = (self.key.clone(), self.text.clone());
-        SloResult { key, limit, value, held: value.is_some_and(holds) }
+        SloResult { key, limit, value, held: !run.document.partial && value.is_some_and(holds) }
     }
 }
 
 /// What became of each limit.
-pub(super) fn judge(slos: &[Slo], document: &RunReport) -> Vec<SloResult> {
-    let document = serde_json::to_value(document).unwrap_or_default();
-    slos.iter().map(|slo| slo.judge(&document)).collect()
+pub(super) fn judge(slos: &[Slo], run: &Run, outcome: &Outcome) -> Vec<SloResult> {
+    let document = serde_json::to_value(&run.document).unwrap_or_default();
+    slos.iter().map(|slo| slo.judge(&document, run, outcome)).collect()
+}
+
+/// Splits `fetch_us.p99.5` into the distribution's path and the percentile.
+fn split_percentile(key: &str) -> Option<(&str, Percentile)> {
+    let dot = key.rfind(".p")?;
+    Some((&key[..dot], key[dot + 1..].parse().ok()?))
+}
+
+fn histogram_percentile(key: &str) -> Option<(HistogramOf, Percentile)> {
+    let (path, percentile) = split_percentile(key)?;
+    HISTOGRAMS.iter().find(|(known, _)| *known == path).map(|(_, of)| (*of, percentile))
 }
 
 /// `produce.response_us.p99 < 3ms`, as on the command line.
@@ -156,11 +203,42 @@ fn figures() -> impl Iterator<Item = &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bench::load_options::LoadOptions;
+    use crate::bench::resolve::settle;
+    use crate::load::PartialRun;
     use crate::report::sample;
 
+    fn result(limit: &str, run: &Run) -> SloResult {
+        let plan = settle(&LoadOptions::default(), &LoadOptions::default(), "t".to_owned()).plan;
+        judge(&[limit.parse().expect("a limit")], run, &PartialRun::new(&plan).outcome()).remove(0)
+    }
+
     fn held(limit: &str) -> bool {
-        let document = sample::run(1).document;
-        judge(&[limit.parse().expect("a limit")], &document)[0].held
+        result(limit, &sample::run(1)).held
+    }
+
+    #[test]
+    fn any_percentile_comes_from_the_histogram() {
+        let run = sample::run(1);
+        let histogram = run.latency.end_to_end.as_ref().unwrap();
+        for (name, quantile) in [("p95", 0.95), ("p99.95", 0.9995), ("p9995", 0.9995)] {
+            let found = result(&format!("end_to_end_us.{name} < 10s"), &run);
+            let expected = histogram.value_at_quantile(quantile) as f64 / 1e3;
+            assert_eq!((found.value, found.held), (Some(expected), true), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_limit_that_was_not_assessed_does_not_hold() {
+        let mut run = sample::run(1);
+        run.document.check.verdict = CheckVerdict::NotChecked;
+        for limit in ["check.lost <= 0", "end_to_end_us.p99.999999 < 10s", "transactions.commit_us.p95 < 10s"]
+        {
+            assert!(!result(limit, &run).held, "{limit}");
+        }
+        assert!(result("check.sent > 0", &run).held);
+        run.document.partial = true;
+        assert!(!result("check.sent > 0", &run).held);
     }
 
     #[test]
@@ -177,7 +255,7 @@ mod tests {
     #[test]
     fn a_figure_that_does_not_exist_is_refused_with_the_one_that_was_meant() {
         let refused = |text: &str| text.parse::<Slo>().expect_err("a typo");
-        assert!(refused("produce.response_us.p90.9 < 3ms").contains("did you mean produce.response_us.p9"));
+        assert!(refused("produce.response_us.p99x < 3ms").contains("did you mean produce.response_us.p9"));
         assert!(refused("produce.response_us.p99 < soon").contains("not a time"));
         assert!(refused("produce.response_us.p99 = 3ms").contains("is not a limit"));
     }

@@ -23,6 +23,7 @@ use crate::load::provision;
 use crate::load::setup::topic_configs;
 use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode};
 use crate::report::folder;
+use crate::report::identity;
 use crate::scratch::{self, ScratchDir};
 use crate::security::certificate::Certificate;
 
@@ -108,7 +109,7 @@ impl Target {
             Some(exe) => exe.clone(),
         };
         let name = match &args.broker_binary {
-            None => format!("ringlog {}", env!("CARGO_PKG_VERSION")),
+            None => format!("ringlog {}", identity::build()),
             Some(exe) => version_of(exe).map_err(UsageError::because)?,
         };
         let start_cpus = cpus
@@ -234,7 +235,7 @@ impl Target {
                 }
             }
             Target::Null(null) => {
-                let name = "null broker (keeps nothing)".to_string();
+                let name = identity::NULL_BROKER.to_string();
                 BrokerFacts { name, ..BrokerFacts::foreign(null.address()) }
             }
             Target::Foreign { pid, name, .. } => {

@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::report::Run;
-use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode, Origin, Verdict};
+use crate::report::data::{BrokerFacts, BufferMode, CheckVerdict, DurabilityMode, Origin, Verdict};
 use crate::report::json::RunReport;
+use crate::report::machine::client_hardware_id;
 
 /// Settings that are new in each run and say nothing about it.
 const NEW_EACH_RUN: [&str; 4] = ["load.topic", "load.brokers", "listeners", "bench.out"];
@@ -16,8 +17,8 @@ const VALUES_SHOWN_MAX: usize = 4;
 
 /// Present if an OpenMessaging workload ran with its own topics and subscriptions.
 const OMB_REVISION: &str = "load.omb-revision";
-const OMB_WARNING: &str = "only some of these runs use the topics and subscriptions of an OpenMessaging workload \
-    (setting load.omb-revision); earlier releases ran such workloads on one topic, so repeat the older runs";
+const OMB_WARNING: &str = "these runs translated their OpenMessaging workload differently (setting load.omb-revision); \
+    earlier releases used Poisson arrivals or one combined topic, so repeat the older runs";
 
 /// Settings that shape the load but are not in `report.load`, with the value that their absence implies.
 const LOAD_SETTINGS: [(&str, &str); 7] = [
@@ -29,6 +30,9 @@ const LOAD_SETTINGS: [(&str, &str); 7] = [
     ("request-size", "none"),
     ("group-per-topic", "false"),
 ];
+
+/// Fields of `report.load` that do not change the offered load.
+const IGNORED_LOAD_FIELDS: [&str; 4] = ["seed", "buffer_bytes", "request_timeout_ms", "delivery_timeout_ms"];
 
 /// The ways in which runs are not comparable, as phrases.
 #[derive(Debug, Default)]
@@ -51,7 +55,9 @@ impl Mismatches {
 pub fn mismatches(runs: &[&Run]) -> Mismatches {
     let reports = || runs.iter().map(|run| &run.document);
     let mut found = Mismatches::default();
-    let machines = differing(reports().map(|report| report.machine.hardware_id.clone()));
+    let hosts_differ = differing(reports().map(|report| client_hardware_id(&report.machine))).is_some();
+    let compared = reports().filter(|report| hosts_differ || uses_local_disk(report));
+    let machines = differing(compared.map(|report| report.machine.hardware_id.clone()));
     found.add(false, machines.map(|ids| format!("the machines differ (hardware id {ids})")));
     let workloads = differing(reports().map(|report| report.workload.clone()));
     let across_correction = reports().filter(|report| report.setting(OMB_REVISION).is_some()).any(|new| {
@@ -81,6 +87,11 @@ pub fn mismatches(runs: &[&Run]) -> Mismatches {
     found
 }
 
+/// Whether the disk in the report's `machine` is the broker's.
+fn uses_local_disk(report: &RunReport) -> bool {
+    report.remote.is_none() || report.broker.pid.is_some()
+}
+
 /// A phrase if acknowledgements guarantee different things in these runs.
 pub fn unlike_durability(runs: &[&Run]) -> Option<String> {
     let labels = distinct(runs.iter().map(|run| run.document.durability.displayed().to_string()));
@@ -93,8 +104,11 @@ pub(super) fn series_key(report: &RunReport) -> BTreeMap<String, String> {
     let mut key = load_fields(report);
     key.extend(setup_fields(report));
     let product = report.broker.name.split_whitespace().next().unwrap_or_default();
+    let machine = &report.machine;
+    let machine =
+        if uses_local_disk(report) { machine.hardware_id.clone() } else { client_hardware_id(machine) };
     let fields = [
-        ("machine", report.machine.hardware_id.as_str()),
+        ("machine", machine.as_str()),
         ("durability", report.durability.displayed()),
         ("broker", product),
         ("target", if report.remote.is_some() { &report.broker.address } else { "local" }),
@@ -186,7 +200,7 @@ fn load_fields(report: &RunReport) -> BTreeMap<String, String> {
             }
         }
     }
-    out.remove("seed");
+    out.retain(|name, _| !IGNORED_LOAD_FIELDS.contains(&name.as_str()));
     if let Some(max) = load.max_records_per_s {
         out.remove("max_records_per_s");
         let planned = out.iter().find(|(name, _)| name.ends_with("records_per_s"));
@@ -209,9 +223,12 @@ fn distinct(values: impl Iterator<Item = String>) -> Vec<String> {
     out
 }
 
-/// A warning if the run is invalid or partial, or failed its data check.
+/// A warning if the run is invalid or partial, or did not pass a data check.
 pub(super) fn run_warning(report: &RunReport) -> Option<String> {
     let problem = match (report.verdict, report.partial) {
+        (Verdict::Valid, false) if report.check.verdict == CheckVerdict::NotChecked => {
+            "has no complete data check".to_string()
+        }
         (Verdict::Valid, false) => return None,
         (Verdict::Valid, true) if report.partial_reasons.is_empty() => "was interrupted".to_string(),
         (Verdict::Valid, true) => format!("is partial ({})", report.partial_reasons.join("; ")),
@@ -355,5 +372,19 @@ mod tests {
         let found = mismatches(&[&old, &new]);
         assert!(found.blocking.is_empty(), "{found:?}");
         assert!(found.tolerated[0].contains("durability") && found.tolerated[1].contains("idempotence"));
+    }
+
+    #[test]
+    fn the_clients_disk_does_not_matter_to_remote_runs() {
+        let mut first = sample::run(7);
+        (first.document.remote, first.document.broker.pid) = (Some(RemoteCluster::default()), None);
+        for (more_cores, comparable) in [(0, true), (1, false)] {
+            let mut second = first.clone();
+            let machine = &mut second.document.machine;
+            (machine.filesystem, machine.hardware_id) = ("tmpfs".to_string(), "0000ffff".to_string());
+            machine.cores += more_cores;
+            assert_eq!(mismatches(&[&first, &second]).blocking.is_empty(), comparable);
+            assert_eq!(series_key(&first.document) == series_key(&second.document), comparable);
+        }
     }
 }

@@ -6,7 +6,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::stats::BetterDirection;
+use crate::load::interval::{LatencyKind, LatencySet};
 use crate::report::json::RunReport;
+use crate::report::percentile::Percentile;
+use crate::report::quantile::LADDER;
 
 /// A figure of a run.
 #[derive(Deserialize, Debug, Clone)]
@@ -83,6 +86,80 @@ pub static METRICS: LazyLock<Vec<(&'static str, MetricSpec)>> = LazyLock::new(||
     ALL.map(figure).to_vec()
 });
 
+/// The prefix of each latency's metric names, its path in `report.json`, and its histogram.
+const LATENCIES: [(&str, &str, LatencyKind); 4] = [
+    ("produce", "produce.response_us", LatencyKind::Response),
+    ("service", "produce.service_us", LatencyKind::Service),
+    ("end_to_end", "end_to_end_us", LatencyKind::EndToEnd),
+    ("fetch", "fetch_us", LatencyKind::Fetch),
+];
+
+/// Any percentile of a latency, such as `produce_p95`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LatencyMetric {
+    prefix: &'static str,
+    path: &'static str,
+    kind: LatencyKind,
+    percentile: Percentile,
+}
+
+impl LatencyMetric {
+    pub(super) fn parse(name: &str) -> Option<LatencyMetric> {
+        let (prefix, percentile) = name.rsplit_once('_')?;
+        let (prefix, path, kind) = LATENCIES.into_iter().find(|(known, ..)| *known == prefix)?;
+        Some(LatencyMetric { prefix, path, kind, percentile: percentile.parse().ok()? })
+    }
+
+    pub(super) fn name(self) -> String {
+        format!("{}_{}", self.prefix, self.percentile.key())
+    }
+
+    /// Whether `report.json` has it, so that no histogram is needed.
+    pub(super) fn is_stored(self) -> bool {
+        LADDER.map(Percentile::from).contains(&self.percentile)
+    }
+
+    pub(super) fn value(self, latency: &LatencySet) -> Option<f64> {
+        self.percentile.us(latency.of(self.kind)?)
+    }
+
+    /// The next higher or equal percentile in [`METRICS`], for which noise floors are saved.
+    pub(super) fn noise_metric(self) -> Option<&'static str> {
+        let covers = |other: LatencyMetric| other.kind == self.kind && other.percentile >= self.percentile;
+        METRICS.iter().map(|(name, _)| *name).find(|name| LatencyMetric::parse(name).is_some_and(covers))
+    }
+
+    fn spec(self) -> MetricSpec {
+        MetricSpec {
+            label: format!("{} {}", self.prefix.replace('_', " "), self.percentile),
+            unit: "us".to_string(),
+            better: BetterDirection::Lower,
+            path: format!("{}.{}", self.path, self.percentile.key()),
+            over: None,
+            scale: 1.0,
+        }
+    }
+}
+
+/// The names as documents spell them: `produce_p999` for `produce_p99.9`.
+pub(super) fn canonical(names: &[String]) -> Vec<String> {
+    names
+        .iter()
+        .map(|name| LatencyMetric::parse(name).map_or_else(|| name.clone(), LatencyMetric::name))
+        .collect()
+}
+
+/// [`METRICS`], followed by the other percentiles among `chosen`.
+pub(super) fn including(chosen: &[String]) -> Vec<(String, MetricSpec)> {
+    let mut all: Vec<_> = METRICS.iter().map(|(name, spec)| (name.to_string(), spec.clone())).collect();
+    for metric in chosen.iter().filter_map(|name| LatencyMetric::parse(name)) {
+        if all.iter().all(|(name, _)| *name != metric.name()) {
+            all.push((metric.name(), metric.spec()));
+        }
+    }
+    all
+}
+
 /// The metrics that determine a verdict by default, for runs that produce or that only read.
 pub fn default_primary(produces: bool) -> Vec<String> {
     let names = if produces { ["throughput", "produce_p99"] } else { ["throughput_read", "fetch_p99"] };
@@ -92,6 +169,7 @@ pub fn default_primary(produces: bool) -> Vec<String> {
 /// A run's report as [`METRICS`] are looked up in it.
 pub fn report(document: &RunReport) -> Value {
     let mut report = serde_json::to_value(document).expect("a document becomes JSON");
+    report["broker"]["cpu_seconds"] = json!(document.broker_cpu_seconds());
     // A run that only reads takes nothing in: that is no throughput of zero, and its CPU time was for what it read.
     if let Some(read) = document.throughput_read.filter(|_| document.throughput.records == 0) {
         report["throughput"] = json!({ "bytes": read.bytes });
@@ -135,6 +213,7 @@ fn holds(element: &Value, condition: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::report::remote::{RemoteBroker, RemoteCluster};
     use crate::report::sample;
 
     #[test]
@@ -168,5 +247,18 @@ mod tests {
         (document.throughput.records, document.throughput.bytes) = (0, 0);
         let found = measured(&document);
         assert!(!found.contains(&"throughput") && found.contains(&"cpu_per_gb"), "{found:?}");
+    }
+
+    #[test]
+    fn cpu_per_gb_of_a_remote_cluster_needs_every_broker() {
+        let (_, cpu) = METRICS.iter().find(|(name, _)| *name == "cpu_per_gb").expect("a metric");
+        let mut document = sample::run(7).document;
+        (document.broker.cpu_seconds, document.throughput.bytes) = (None, 2_000_000_000);
+        for (seconds, expected) in [([Some(1.0), Some(2.0)], Some(1.5)), ([Some(1.0), None], None)] {
+            let brokers =
+                seconds.map(|cpu_seconds| RemoteBroker { cpu_seconds, ..Default::default() }).to_vec();
+            document.remote = Some(RemoteCluster { brokers, ..Default::default() });
+            assert_eq!(cpu.of(&report(&document)), expected);
+        }
     }
 }

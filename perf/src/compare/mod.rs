@@ -42,7 +42,7 @@ pub mod writer;
 
 use std::path::{Path, PathBuf};
 
-use metric::METRICS;
+use metric::{LatencyMetric, METRICS};
 use overlay::OverlayDocument;
 use runs::RunSet;
 use source::Source;
@@ -71,7 +71,7 @@ pub enum CompareError {
     #[error("run {} failed its data check; use --force to compare it anyway", .0.join(", "))]
     Broken(Vec<String>),
     /// No such metric.
-    #[error("unknown metric `{name}`; available metrics: {}", names().join(", "))]
+    #[error("unknown metric `{name}`; available metrics: {}, and other percentiles such as produce_p95", names().join(", "))]
     NoMetric {
         /// What was asked for.
         name: String,
@@ -106,7 +106,8 @@ pub fn answer(
     let first = &a.runs[0].document;
     let file = noise::read_all(stores, &first.machine.hardware_id)?;
     let noise = noise::chosen(file.as_ref(), first);
-    let primary = if question.metrics.is_empty() { default_metrics(a) } else { question.metrics };
+    let primary =
+        if question.metrics.is_empty() { default_metrics(a) } else { metric::canonical(&question.metrics) };
     Ok(verdict::compare(
         a,
         b,
@@ -154,7 +155,10 @@ fn names() -> Vec<&'static str> {
 /// # Errors
 /// [`CompareError::NoMetric`].
 pub fn check_metrics(names: &[String]) -> Result<(), CompareError> {
-    match names.iter().find(|name| !self::names().contains(&name.as_str())) {
+    match names
+        .iter()
+        .find(|name| !self::names().contains(&name.as_str()) && LatencyMetric::parse(name).is_none())
+    {
         Some(name) => Err(CompareError::NoMetric { name: name.clone() }),
         None => Ok(()),
     }

@@ -207,7 +207,12 @@ pub(super) fn caveat(reports: &[&RunReport]) -> Option<&'static str> {
         Some("data check failed")
     } else if reports.iter().any(|report| report.partial) {
         Some("partial")
+    } else if any(Verdict::Invalid) {
+        Some("invalid")
     } else {
-        any(Verdict::Invalid).then_some("invalid")
+        reports
+            .iter()
+            .any(|report| report.check.verdict == CheckVerdict::NotChecked)
+            .then_some("data not checked")
     }
 }

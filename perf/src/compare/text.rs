@@ -9,6 +9,7 @@ use super::stats::Finding;
 use super::table::{Table, in_markdown};
 use super::verdict::{ComparisonDocument, MergedLatencies};
 use crate::report::data::displayed_durability;
+use crate::report::identity::workload_label;
 use crate::report::json::Percentiles;
 use crate::report::quantile::LADDER;
 use crate::report::terminal::Screen;
@@ -98,7 +99,7 @@ fn head(document: &ComparisonDocument) -> String {
         out,
         "{} · {} · {} · machine {}",
         pairs_words(document),
-        document.workload,
+        workload_label(&document.workload),
         displayed_durability(&document.durability),
         document.hardware_id
     );
@@ -135,6 +136,10 @@ pub fn verdict(document: &ComparisonDocument) -> String {
     }
     if parts.is_empty() {
         parts.push("no verdict: the requested metrics were not measured".to_string());
+    } else if document.finding == Finding::TooFewPairs
+        && document.primary().all(|row| row.finding != document.finding)
+    {
+        parts.insert(0, "no verdict: a requested metric was not measured".to_string());
     }
     parts.join(" · ")
 }

@@ -4,11 +4,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::comparability::{self, Difference};
-use super::metric::{METRICS, report};
+use super::metric::{self, LatencyMetric};
 use super::metric_comparison::MetricComparison;
 use super::noise::Noise;
 use super::runs::RunSet;
-use super::stats::Finding;
+use super::stats::{Finding, PAIRS_MIN};
 use crate::report::Run;
 use crate::report::json::Percentiles;
 
@@ -94,16 +94,11 @@ pub struct VerdictOptions {
 
 /// Compares two sides, pair by pair in order of time.
 pub fn compare(a: &RunSet, b: &RunSet, noise: Noise, choices: VerdictOptions) -> ComparisonDocument {
-    let pairs: Vec<(&Run, &Run)> = a.runs.iter().zip(&b.runs).collect();
-    let reports: Vec<(Value, Value)> =
-        pairs.iter().map(|(a, b)| (report(&a.document), report(&b.document))).collect();
-    let metrics = METRICS.iter().filter_map(|(name, figure)| {
-        let runs = reports.iter().filter_map(|(a, b)| Some((figure.of(a)?, figure.of(b)?))).collect();
-        let primary = choices.primary.iter().any(|chosen| chosen == name);
-        let compared = MetricComparison::change(name, figure, runs, noise.floors.get(*name).copied())?;
-        Some(MetricComparison { primary, ..compared })
-    });
-    let metrics: Vec<MetricComparison> = metrics.collect();
+    let mut pairs: Vec<(&Run, &Run)> = a.runs.iter().zip(&b.runs).collect();
+    if excludes_partial_runs(a, b) {
+        pairs.retain(|(a, b)| !a.document.partial && !b.document.partial);
+    }
+    let metrics = compare_metrics(&pairs, &noise, &choices.primary);
     let first = &a.runs[0].document;
     ComparisonDocument {
         schema_version: COMPARISON_SCHEMA_VERSION,
@@ -114,7 +109,7 @@ pub fn compare(a: &RunSet, b: &RunSet, noise: Noise, choices: VerdictOptions) ->
         pairs: pairs.len(),
         interleaved: is_interleaved(&pairs),
         finding: worst(&choices.primary, &metrics),
-        warnings: warnings(a, b, &metrics, &choices),
+        warnings: warnings(a, b, pairs.len(), &metrics, &choices),
         differences: comparability::differences(&a.runs, &b.runs),
         a: side(a),
         b: side(b),
@@ -122,6 +117,25 @@ pub fn compare(a: &RunSet, b: &RunSet, noise: Noise, choices: VerdictOptions) ->
         metrics,
         command_line: choices.command_line,
     }
+}
+
+/// A verdict must not rest on a partial run. With too few pairs for any verdict, its figures are still shown.
+fn excludes_partial_runs(a: &RunSet, b: &RunSet) -> bool {
+    a.runs.len().min(b.runs.len()) >= PAIRS_MIN
+}
+
+fn compare_metrics(pairs: &[(&Run, &Run)], noise: &Noise, primary: &[String]) -> Vec<MetricComparison> {
+    let reports: Vec<_> =
+        pairs.iter().map(|(a, b)| [*a, *b].map(|run| (run, metric::report(&run.document)))).collect();
+    let rows = metric::including(primary).into_iter().filter_map(|(name, spec)| {
+        let latency = LatencyMetric::parse(&name);
+        let value = |(run, json): &(&Run, Value)| spec.of(json).or_else(|| latency?.value(&run.latency));
+        let values = reports.iter().filter_map(|[a, b]| value(a).zip(value(b))).collect();
+        let floor = noise.floors.get(latency.and_then(LatencyMetric::noise_metric).unwrap_or(&name));
+        let compared = MetricComparison::change(&name, &spec, values, floor.copied())?;
+        Some(MetricComparison { primary: primary.contains(&name), ..compared })
+    });
+    rows.collect()
 }
 
 /// The worst finding of the metrics that decide: a regression outranks a lack of pairs (or of the
@@ -150,7 +164,13 @@ fn is_interleaved(pairs: &[(&Run, &Run)]) -> bool {
     starts.as_chunks::<2>().0.iter().all(|[first, second]| first.1 == second.1)
 }
 
-fn warnings(a: &RunSet, b: &RunSet, metrics: &[MetricComparison], choices: &VerdictOptions) -> Vec<String> {
+fn warnings(
+    a: &RunSet,
+    b: &RunSet,
+    pairs: usize,
+    metrics: &[MetricComparison],
+    choices: &VerdictOptions,
+) -> Vec<String> {
     let mut out = choices.warnings.clone();
     if a.runs.len() != b.runs.len() {
         let (few, many) = (a.runs.len().min(b.runs.len()), a.runs.len().max(b.runs.len()));
@@ -158,8 +178,14 @@ fn warnings(a: &RunSet, b: &RunSet, metrics: &[MetricComparison], choices: &Verd
             if many - few == 1 { "1 run has".to_string() } else { format!("{} runs have", many - few) };
         out.push(format!("{alone} no partner on the other side: excluded from the pairs"));
     }
-    out.extend(a.runs.iter().chain(&b.runs).filter_map(|run| comparability::run_warning(&run.document)));
-    let pairs = a.runs.len().min(b.runs.len());
+    out.extend(a.runs.iter().chain(&b.runs).filter_map(|Run { document, .. }| {
+        match document.partial_reason().filter(|_| excludes_partial_runs(a, b)) {
+            Some(reason) => {
+                Some(format!("run {} is partial ({reason}); its pair is excluded", document.run_id))
+            }
+            None => comparability::run_warning(document),
+        }
+    }));
     for row in metrics.iter().filter(|row| row.comparison.pairs < pairs) {
         let missing = pairs - row.comparison.pairs;
         out.push(format!(

@@ -34,7 +34,7 @@ Exit codes: 0 no regression · 3 runs not comparable · 5 a data check failed ·
 pub(super) const TREND_HELP: &str = "\
 Comparable runs form a series. From its fourth run on, a run is marked if it lies outside the range expected from earlier runs.
 
-Exit codes, for the latest run of each series: 0 no regression · 5 a data check failed · 10 regression";
+Exit codes, for the latest run of each series: 0 no regression · 5 a data check failed · 6 no verdict · 10 regression";
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct CompareArgs {
@@ -219,16 +219,18 @@ fn command_line(args: &CompareArgs) -> String {
 
 pub(super) fn run_trend(args: &TrendArgs) -> anyhow::Result<u8> {
     compare::check_metrics(&args.metric)?;
-    let history = RunHistory::read(&args.dir).map_err(UsageError::because)?;
+    let mut history = RunHistory::read(&args.dir).map_err(UsageError::because)?;
+    history.read_percentiles(&args.metric);
     let options =
         TrendOptions { metrics: args.metric.clone(), threshold: args.threshold.0, force: args.force };
     let document = TrendDocument::new(&args.dir, &history, &options);
     args.output.write_page(|here| page::trend(&document, here))?;
     args.output.print(&document, |format| trend::text::render(&document, format))?;
     args.output.mention_page();
-    Ok(match document.status() {
+    Ok(match document.status {
         TrendStatus::DataCheckFailed => exit::DATA_CHECK,
         TrendStatus::Regression => exit::REGRESSION,
-        TrendStatus::NoRegression | TrendStatus::NoVerdict => 0,
+        TrendStatus::NoVerdict => exit::INVALID,
+        TrendStatus::NoRegression => 0,
     })
 }

@@ -452,7 +452,7 @@ pub struct SloResult {
     pub limit: String,
     /// The figure in its own unit; `None`: not measured, or refused for want of samples.
     pub value: Option<f64>,
-    /// Whether it kept the limit. A figure that was not measured did not.
+    /// Whether it kept the limit. False if the figure was not measured or the run is partial.
     pub held: bool,
 }
 

@@ -1,16 +1,41 @@
-//! How reports name a run and its target.
+//! How reports name a run, its target and the build.
+
+use std::sync::OnceLock;
 
 use super::data::BrokerFacts;
 
 /// The `workload` of a run without `--name` or `--workload`. Trends and noise floors match saved reports by it.
 pub const DEFAULT_WORKLOAD: &str = "embedded-default";
 
-/// The heading of a run: the workload's name, or the target if a remote run has none.
+/// The `broker.name` of `ringlog bench null`.
+pub const NULL_BROKER: &str = "null broker (keeps nothing)";
+
+static BUILD: OnceLock<&str> = OnceLock::new();
+
+/// Sets the version and commit that `ringlog --version` prints.
+pub fn set_build(build: &'static str) {
+    BUILD.get_or_init(|| build);
+}
+
+/// The version and commit of this program.
+pub fn build() -> &'static str {
+    BUILD.get().copied().unwrap_or(env!("CARGO_PKG_VERSION"))
+}
+
+/// A workload's name for display.
+pub fn workload_label(workload: &str) -> &str {
+    if workload == DEFAULT_WORKLOAD { "Unnamed workload" } else { workload }
+}
+
+/// The heading of a run: the workload's name, or the target if it has none.
 pub fn title(workload: &str, broker: &BrokerFacts) -> String {
-    if workload != DEFAULT_WORKLOAD || broker.pid.is_some() {
+    if workload != DEFAULT_WORKLOAD {
         return workload.to_string();
     }
-    format!("Load on {}", broker.address.split(',').next().unwrap_or_default())
+    // A broker that the run started has an arbitrary port.
+    let is_local = broker.ready_ms.is_some() || broker.name == NULL_BROKER;
+    let first = broker.address.split(',').next().unwrap_or_default();
+    if is_local { "Local benchmark".to_string() } else { format!("Load on {first}") }
 }
 
 /// The broker's product and build, if known, and its address.

@@ -73,6 +73,12 @@ fn hardware_id(machine: &MachineFingerprint) -> String {
     format!("{:08x}", (hash >> 32) ^ (hash & 0xffff_ffff))
 }
 
+/// The hardware ID without the disk, for a machine that only generates load.
+pub(crate) fn client_hardware_id(machine: &MachineFingerprint) -> String {
+    let (cpu_model, cores, memory_bytes) = (machine.cpu_model.clone(), machine.cores, machine.memory_bytes);
+    hardware_id(&MachineFingerprint { cpu_model, cores, memory_bytes, ..MachineFingerprint::default() })
+}
+
 /// The mount that a directory lives on.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Mount {

@@ -8,6 +8,7 @@
 //! - A percentile with too few samples is omitted.
 //! - Every output is rendered from the same [`json`] document, so the values always agree.
 
+pub mod assessment;
 pub mod backlog;
 pub mod calendar;
 pub mod cluster;

@@ -181,8 +181,8 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         slo: vec![SloResult {
             key: "produce.response_us.p99".to_string(),
             limit: "< 50ms".to_string(),
-            value: None,
-            held: false,
+            value: Some(4_600.0),
+            held: true,
         }],
         check: Check {
             verdict: CheckVerdict::Passed,

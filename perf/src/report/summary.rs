@@ -238,11 +238,16 @@ fn check(out: &mut String, document: &RunReport) {
 
 fn verdict(out: &mut String, document: &RunReport) {
     let verdict = document.verdict.word();
-    let partial = document.partial_reason().map(|reason| format!(" (PARTIAL: {reason})")).unwrap_or_default();
-    let partial = partial.replace(char::is_control, " ");
+    let qualifier = |(_, label): (_, &str)| match document.partial_reason() {
+        Some(reason) if label == "PARTIAL" => {
+            format!(" ({label}: {})", reason.replace(char::is_control, " "))
+        }
+        _ => format!(" ({label})"),
+    };
+    let qualifiers: String = document.badges().into_iter().skip(1).map(qualifier).collect();
     let _ = writeln!(
         out,
-        " {verdict}{partial} · late sends {} · achieved {} of planned rate · {}",
+        " {verdict}{qualifiers} · late sends {} · achieved {} of planned rate · {}",
         units::percent(document.validity.late_share),
         units::percent(document.validity.achieved_share),
         document.durability.displayed(),
@@ -270,11 +275,7 @@ fn verdict(out: &mut String, document: &RunReport) {
             units::percent(steal)
         );
     }
-    for slo in &document.slo {
-        let mark = if slo.held { "met" } else { "VIOLATED" };
-        let value = slo.value.map_or("not measured".to_string(), |value| format!("{value}"));
-        let _ = writeln!(out, " slo {mark}: {} {} · actual: {value}", slo.key, slo.limit);
-    }
+    document.slo_lines().for_each(|slo| line(out, &format!("slo {slo}")));
     for reason in &document.validity.reasons {
         line(out, &format!("invalid: {reason}"));
     }

@@ -16,7 +16,7 @@ const LABEL_MAX: usize = 12;
 const COMMAND: &str = "ringlog bench ";
 
 /// Verdict words and how they look; a word that contains another comes first.
-const VERDICTS: [(&str, VerdictStyle); 12] = [
+const VERDICTS: [(&str, VerdictStyle); 13] = [
     ("DATA CHECK FAILED", VerdictStyle::Bad),
     ("INVALID", VerdictStyle::Bad),
     ("VALID", VerdictStyle::Good),
@@ -27,6 +27,7 @@ const VERDICTS: [(&str, VerdictStyle); 12] = [
     ("faster", VerdictStyle::Good),
     ("DISTURBED", VerdictStyle::Doubtful),
     ("GENERATOR-BOUND", VerdictStyle::Doubtful),
+    ("NOT ASSESSED", VerdictStyle::Doubtful),
     ("NO VERDICT", VerdictStyle::Doubtful),
     ("no verdict", VerdictStyle::Doubtful),
 ];
@@ -129,7 +130,9 @@ fn painted(text: &str) -> String {
                 && apart(rest[word.len()..].chars().next())
         });
         let length = if let Some((word, verdict)) = found {
-            out.push_str(&in_colour(*verdict, word));
+            // A parenthesis qualifies the verdict of a run, as in `VALID (PARTIAL)`.
+            let style = if rest.starts_with("VALID (") { VerdictStyle::Doubtful } else { *verdict };
+            out.push_str(&in_colour(style, word));
             word.len()
         } else {
             let next = rest.chars().next().map_or(0, char::len_utf8);
@@ -168,5 +171,10 @@ mod tests {
         assert_eq!(painted("runs/VALID-1 INVALIDATED"), "runs/VALID-1 INVALIDATED");
         let plain = Screen { width: None, colours: false };
         assert_eq!(plain.shown("VALID and a long line"), "VALID and a long line");
+    }
+
+    #[test]
+    fn a_qualified_verdict_is_not_green() {
+        assert!(painted("VALID (PARTIAL)").starts_with(&in_colour(VerdictStyle::Doubtful, "VALID")));
     }
 }

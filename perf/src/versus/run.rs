@@ -19,6 +19,7 @@ use super::{estimate, goals, table};
 use crate::bench::{self, quantity::DurationArg};
 use crate::exit;
 use crate::load::clock;
+use crate::report::identity;
 use crate::report::{calendar, folder, machine, page};
 use crate::security::certificate::Certificate;
 
@@ -98,7 +99,7 @@ pub fn run(args: &VersusArgs) -> anyhow::Result<u8> {
     };
     let mut document = VersusReport {
         schema_version: SCHEMA_VERSION,
-        tool_version: env!("CARGO_PKG_VERSION").to_string(),
+        tool_version: identity::build().to_string(),
         command_line: command_line(args),
         started_unix_ms,
         machine,

@@ -224,7 +224,7 @@ pub fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let cli = Cli::parse();
-    bench::distributed::set_build(server::BUILD);
+    perf::report::identity::set_build(server::BUILD);
     let password_flags =
         if matches!(cli.command, Some(Command::User(_))) { user::PASSWORD_FLAGS } else { &[] };
     if let Err(error) = secrets::leave_process_list(password_flags) {

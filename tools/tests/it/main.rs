@@ -7,6 +7,7 @@ mod bench_groups;
 mod bench_remote;
 mod bench_soak;
 mod bench_variants;
+mod bench_verdicts;
 mod brokers;
 mod cli;
 mod client_matrix;

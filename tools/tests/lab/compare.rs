@@ -466,7 +466,7 @@ fn two_runs_that_are_not_comparable_still_get_an_overlay() {
 }
 
 #[test]
-fn a_trend_fails_only_while_the_latest_comparable_run_is_a_regression() {
+fn a_trend_passes_only_if_its_latest_runs_were_assessed_and_did_not_regress() {
     let root = root();
     let (dir, _) = two_sides(root.path(), &STEADY, &[]);
     let trend = |flag| ringlog(root.path(), &["report", "trend", "a", flag]);
@@ -474,16 +474,35 @@ fn a_trend_fails_only_while_the_latest_comparable_run_is_a_regression() {
     other_load.document.load.partitions += 1;
     keep(&dir, &other_load);
     let output = trend("--json");
-    assert_eq!((output.code, output.json()["series"].as_array().unwrap().len()), (Some(0), 2));
+    assert_eq!((output.code, output.json()["series"].as_array().unwrap().len()), (Some(6), 2));
+    assert!(trend("--markdown").out.contains("Trend: NO VERDICT"));
     assert_eq!(trend("--force").code, Some(10));
 
     keep(&dir.join("nested"), &a_run(11, 1.3));
     assert_eq!(trend("--json").code, Some(10));
-    assert_eq!(trend("--threshold=50%").code, Some(0));
+    assert_eq!(trend("--threshold=50%").code, Some(6), "no regression, but the other load has no verdict");
 
     keep(&dir, &a_run(12, 1.0));
+    assert_eq!(trend("--json").code, Some(0), "the other load is superseded");
     fs::write(dir.join("run-00/report.json"), "{").unwrap();
     let output = trend("--markdown");
-    assert_eq!(output.code, Some(0));
+    assert_eq!(output.code, Some(6), "the unreadable run may be the latest");
     assert!(output.out.contains("(regression +") && output.out.contains("(skipped)"), "{}", output.out);
+}
+
+#[test]
+fn any_percentile_decides_a_comparison_but_a_partial_run_does_not() {
+    let root = root();
+    let (_, b) = two_sides(root.path(), &STEADY, &STEADY.map(|factor| factor / 2.0));
+    let flags = ["--metric", "produce_p97.5,produce_p99.9", "--json"];
+    let document = compared(root.path(), &flags).json();
+    assert_eq!(document["finding"], "faster");
+    assert!((row(&document, "produce_p975")["a"].as_f64().unwrap() - 1075.0).abs() < 2.0, "{document}");
+    let missing = compared(root.path(), &["--metric", "produce_p95,fetch_p95"]);
+    assert!(missing.code == Some(6) && missing.out.contains("VERDICT  no verdict"), "{}", missing.out);
+
+    let mut interrupted = a_run(9, 0.5);
+    interrupted.document.partial = true;
+    keep(&b, &interrupted);
+    assert_eq!(compared(root.path(), &flags).code, Some(6));
 }

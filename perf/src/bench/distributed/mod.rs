@@ -30,7 +30,6 @@ mod ssh;
 mod uplink;
 
 pub use args::DistributedArgs;
-pub use protocol::set_build;
 pub(super) use protocol::{Job, WorkerError, WorkerMessage};
 pub(super) use role::Role;
 pub(super) use uplink::Uplink;

@@ -1,6 +1,5 @@
 //! The messages between a coordinator and a worker. Both run the same build, so the format can change freely.
 
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -11,17 +10,6 @@ use crate::load::plan::Slice;
 use crate::load::{LoadError, Progress, SliceResult};
 use crate::report::data::MachineFingerprint;
 use crate::security::portable::{EmbeddedFile, PortableSettings};
-
-static BUILD: OnceLock<&str> = OnceLock::new();
-
-/// Sets the version and commit that `ringlog --version` prints, which all workers must share.
-pub fn set_build(build: &'static str) {
-    BUILD.get_or_init(|| build);
-}
-
-pub(super) fn build() -> &'static str {
-    BUILD.get().copied().unwrap_or(env!("CARGO_PKG_VERSION"))
-}
 
 /// Everything that the workers need to run a load.
 #[derive(Clone, Serialize, Deserialize)]

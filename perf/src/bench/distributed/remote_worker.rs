@@ -7,11 +7,12 @@ use std::time::Duration;
 use super::args::DistributedArgs;
 use super::channel::{Liveness, MessageReader, spawn_writer};
 use super::clock_sync::{ClockOffset, ClockSync};
-use super::protocol::{CoordinatorMessage, WorkerError, WorkerMessage, build};
+use super::protocol::{CoordinatorMessage, WorkerError, WorkerMessage};
 use super::ssh::SshProcess;
 use crate::bench::quantity::DurationArg;
 use crate::exit;
 use crate::load::clock::{CommonClock, now_ns};
+use crate::report::identity::build;
 
 /// The time between clock probes once the offset is known.
 const PROBE_INTERVAL_NS: u64 = 250_000_000;

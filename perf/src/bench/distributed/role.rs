@@ -7,7 +7,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 
 use super::coordinator::Coordinator;
 use super::load_spec::LoadSpec;
-use super::protocol::{Job, build};
+use super::protocol::Job;
 use super::results::{self, WorkerFile, WorkerSummary};
 use crate::bench::BenchArgs;
 use crate::bench::resolve::ResolvedLoad;
@@ -16,6 +16,7 @@ use crate::load::plan::{Payload, Plan, Slice, Worker};
 use crate::load::{self, Outcome, Progress};
 use crate::report::data::Origin;
 use crate::report::generator::WorkerFacts;
+use crate::report::identity::build;
 use crate::report::json::RunReport;
 use crate::report::{Run, folder};
 use crate::security::portable::{EmbeddedFile, PortableSettings};

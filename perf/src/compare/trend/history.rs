@@ -1,15 +1,16 @@
-//! Finds the runs below a directory. Only `report.json` is read, so an archive need not keep histograms.
+//! Finds the runs below a directory. Histograms are read only for percentiles that `report.json` lacks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 
+use crate::compare::metric::LatencyMetric;
 use crate::report::data::SCHEMA_VERSION;
 use crate::report::folder;
 use crate::report::json::RunReport;
-use crate::report::run::is_run;
+use crate::report::run::{self, is_run};
 
 /// Enough for layouts such as `BRANCH/DATE/WORKLOAD/RUN`. It also ends symbolic link cycles.
 const DEPTH_MAX: usize = 4;
@@ -24,6 +25,10 @@ pub struct RunHistory {
     pub runs: Vec<(PathBuf, RunReport)>,
     /// What could not be read.
     pub warnings: Vec<String>,
+    /// How many of the warnings are about a `report.json`.
+    pub unreadable_reports: usize,
+    /// The results of [`RunHistory::read_percentiles`], by run directory and metric name.
+    pub percentiles: BTreeMap<PathBuf, BTreeMap<String, f64>>,
 }
 
 impl RunHistory {
@@ -42,6 +47,22 @@ impl RunHistory {
         ensure!(history.runs.len() <= RUNS_MAX, "{} contains more than {RUNS_MAX} runs", dir.display());
         history.runs.sort_by_key(|(_, report)| report.started_unix_ms);
         Ok(history)
+    }
+
+    /// Computes those of `metrics` that need a run's histograms.
+    pub fn read_percentiles(&mut self, metrics: &[String]) {
+        let latencies = metrics.iter().filter_map(|name| LatencyMetric::parse(name));
+        let wanted: Vec<_> = latencies.filter(|metric| !metric.is_stored()).collect();
+        let Some(first) = wanted.first() else { return };
+        for (dir, _) in &self.runs {
+            match run::read(dir) {
+                Ok(run) => {
+                    let value = |metric: &LatencyMetric| Some((metric.name(), metric.value(&run.latency)?));
+                    self.percentiles.insert(dir.clone(), wanted.iter().filter_map(value).collect());
+                }
+                Err(error) => self.warnings.push(format!("{} needs histograms: {error}", first.name())),
+            }
+        }
     }
 
     /// `seen` keeps a link such as `latest` from counting a run twice.
@@ -65,6 +86,7 @@ impl RunHistory {
         children.sort_by_cached_key(|path| (path.is_symlink(), path.clone()));
         for child in children {
             if let Err(error) = self.visit(&child, depth + 1, seen) {
+                self.unreadable_reports += usize::from(is_run(&child));
                 self.warnings.push(format!("{error:#} (skipped)"));
             }
         }

@@ -5,18 +5,22 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use serde_json::Value;
 
 use super::detector::{Assessment, ChangeDetector, TrendChange};
 use super::history::RunHistory;
 use crate::compare::comparability;
-use crate::compare::metric::{self, METRICS, MetricSpec};
+use crate::compare::metric::{self, MetricSpec};
 use crate::compare::source::caveat;
 use crate::report::data::Verdict;
+use crate::report::identity;
 use crate::report::json::RunReport;
 
 /// Plotted in addition to the default primary metrics.
 const INFORMATIONAL: [&str; 2] = ["produce_p50", "end_to_end_p99"];
+
+/// A series is no longer being run once another series of its workload has this many later runs. One later run may just be
+/// the next step of the same job.
+const SUPERSEDING_RUNS: usize = 2;
 
 /// The user's choices.
 #[derive(Debug, Clone, Default)]
@@ -38,6 +42,8 @@ pub struct TrendDocument {
     pub kind: &'static str,
     /// The smallest change that is marked, as a share.
     pub threshold: f64,
+    /// The most serious state of any series. An unreadable report counts as a run without a verdict.
+    pub status: TrendStatus,
     /// Failing series first, then the most recent.
     pub series: Vec<TrendSeries>,
     /// Reports that could not be read.
@@ -52,10 +58,10 @@ pub enum TrendStatus {
     DataCheckFailed,
     /// A primary metric regressed.
     Regression,
-    /// No primary metric regressed.
-    NoRegression,
     /// It is partial, lacks the primary metrics, or has too few predecessors.
     NoVerdict,
+    /// No primary metric regressed.
+    NoRegression,
 }
 
 /// Comparable runs, oldest first.
@@ -63,6 +69,8 @@ pub enum TrendStatus {
 pub struct TrendSeries {
     /// Name of the workload.
     pub workload: String,
+    /// Its heading.
+    pub title: String,
     /// The properties that separate it from other series of the same workload.
     pub variant: BTreeMap<String, String>,
     /// The state of its latest run.
@@ -84,7 +92,7 @@ pub struct TrendRun {
     pub started_unix_ms: u64,
     /// Name and version of the broker.
     pub broker: String,
-    /// `invalid`, `partial` or `data check failed`.
+    /// `invalid`, `partial`, `data not checked` or `data check failed`.
     pub caveat: Option<&'static str>,
 }
 
@@ -92,7 +100,7 @@ pub struct TrendRun {
 #[derive(Debug, Clone, Serialize)]
 pub struct TrendMetric {
     /// Its name for `--metric`.
-    pub metric: &'static str,
+    pub metric: String,
     /// Its name for display.
     pub label: String,
     /// Unit of its values.
@@ -139,7 +147,7 @@ impl TrendDocument {
             for (key, runs) in groups {
                 let mut variant = key.clone();
                 variant.retain(|name, value| groups.keys().any(|other| other.get(name) != Some(&*value)));
-                all.push(TrendSeries { variant, ..series(root, runs, options) });
+                all.push(TrendSeries { variant, ..series(root, runs, history, options) });
             }
         }
         all.sort_by_key(|series| (series.status, Reverse(series.runs.last().map(|run| run.started_unix_ms))));
@@ -147,28 +155,45 @@ impl TrendDocument {
             schema_version: 1,
             kind: "trend",
             threshold: options.threshold,
+            status: overall_status(&all, history),
             series: all,
             warnings: history.warnings.clone(),
         }
     }
-
-    /// The most serious state of any series.
-    pub fn status(&self) -> TrendStatus {
-        self.series.iter().map(|series| series.status).min().unwrap_or(TrendStatus::NoVerdict)
-    }
 }
 
-fn series(root: &Path, runs: &[&(PathBuf, RunReport)], options: &TrendOptions) -> TrendSeries {
-    let reports: Vec<_> = runs.iter().map(|(_, report)| (report, metric::report(report))).collect();
+/// A superseded series will never get a verdict, so it does not withhold the overall one.
+fn overall_status(all: &[TrendSeries], history: &RunHistory) -> TrendStatus {
+    let started =
+        |series: &TrendSeries, back| series.runs.iter().nth_back(back).map(|run| run.started_unix_ms);
+    let is_superseded = |series: &TrendSeries| {
+        let mut others = all.iter().filter(|other| other.workload == series.workload);
+        others.any(|other| started(other, SUPERSEDING_RUNS - 1) > started(series, 0))
+    };
+    let counted =
+        all.iter().filter(|series| series.status != TrendStatus::NoVerdict || !is_superseded(series));
+    let unreadable = (history.unreadable_reports > 0).then_some(TrendStatus::NoVerdict);
+    counted.map(|series| series.status).chain(unreadable).min().unwrap_or(TrendStatus::NoVerdict)
+}
+
+fn series(
+    root: &Path,
+    runs: &[&(PathBuf, RunReport)],
+    history: &RunHistory,
+    options: &TrendOptions,
+) -> TrendSeries {
+    let reports: Vec<_> = runs.iter().map(|(dir, report)| (dir, metric::report(report))).collect();
     let defaults =
         metric::default_primary(runs.iter().any(|(_, report)| report.produce.response_us.is_some()));
-    let chosen = if options.metrics.is_empty() { &defaults } else { &options.metrics };
+    let chosen = if options.metrics.is_empty() { defaults } else { metric::canonical(&options.metrics) };
     let mut metrics = Vec::new();
-    for (name, spec) in METRICS.iter() {
-        let primary = chosen.iter().any(|chosen| chosen == name);
+    for (name, spec) in metric::including(&chosen) {
+        let primary = chosen.contains(&name);
         let measured = || reports.iter().any(|(_, json)| spec.of(json).is_some());
-        if primary || (options.metrics.is_empty() && INFORMATIONAL.contains(name) && measured()) {
-            let points = points(spec, &reports, options.threshold);
+        if primary || (options.metrics.is_empty() && INFORMATIONAL.contains(&name.as_str()) && measured()) {
+            let computed = |dir: &PathBuf| history.percentiles.get(dir)?.get(&name).copied();
+            let values = reports.iter().map(|(dir, json)| spec.of(json).or_else(|| computed(dir)));
+            let points = points(&spec, runs.iter().map(|(_, report)| report).zip(values), options.threshold);
             metrics.push(TrendMetric {
                 metric: name,
                 label: spec.label.clone(),
@@ -189,6 +214,7 @@ fn series(root: &Path, runs: &[&(PathBuf, RunReport)], options: &TrendOptions) -
     let (_, latest) = runs[runs.len() - 1];
     TrendSeries {
         workload: latest.workload.clone(),
+        title: identity::title(&latest.workload, &latest.broker),
         variant: BTreeMap::new(),
         status: status(latest, &metrics),
         runs: runs.iter().copied().map(describe).collect(),
@@ -197,14 +223,18 @@ fn series(root: &Path, runs: &[&(PathBuf, RunReport)], options: &TrendOptions) -
 }
 
 /// Invalid runs are assessed, because a regression can itself invalidate a run by making it miss its rate.
-fn points(spec: &MetricSpec, reports: &[(&RunReport, Value)], threshold: f64) -> Vec<Option<TrendPoint>> {
+fn points<'a>(
+    spec: &MetricSpec,
+    values: impl Iterator<Item = (&'a RunReport, Option<f64>)>,
+    threshold: f64,
+) -> Vec<Option<TrendPoint>> {
     let mut detector = ChangeDetector::new(spec.better, threshold);
-    let point = |(report, json): &(&RunReport, Value)| {
-        let value = spec.of(json)?;
+    let point = |(report, value): (&RunReport, Option<f64>)| {
+        let value = value?;
         let excluded = report.partial || report.verdict == Verdict::DataCheckFailed;
         Some(TrendPoint { value, assessment: if excluded { None } else { detector.observe(value) } })
     };
-    reports.iter().map(point).collect()
+    values.map(point).collect()
 }
 
 fn status(latest: &RunReport, metrics: &[TrendMetric]) -> TrendStatus {

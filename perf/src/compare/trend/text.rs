@@ -58,10 +58,10 @@ pub fn listed_runs(series: &TrendSeries) -> impl Iterator<Item = usize> {
 
 /// The verdict and one table per series.
 pub fn render(document: &TrendDocument, format: TextFormat) -> String {
-    let mut out = format.heading(&format!("Trend: {}", headline(document.status())));
+    let mut out = format.heading(&format!("Trend: {}", headline(document.status)));
     out += &format.notes(&document.warnings);
     for series in &document.series {
-        out += &format.heading(&format!("{} · {}", series.workload, describe(series)));
+        out += &format.heading(&format!("{} · {}", series.title, describe(series)));
         let labels: Vec<String> = series
             .metrics
             .iter()

@@ -20,6 +20,7 @@ use crate::compare::verdict::{ComparisonDocument, SideDocument};
 use crate::load::interval::coarsened;
 use crate::report::Run;
 use crate::report::data::{Interval, OPERATIONS, SamplesOf};
+use crate::report::identity;
 use crate::report::units;
 
 /// The document, where it lies beside the page.
@@ -33,7 +34,8 @@ const CLASSES: [&str; 2] = ["s3", "s1"];
 
 /// The whole page.
 pub(super) fn page(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: &Path) -> String {
-    let title = shortened(&format!("{} · comparison · ringlog", document.workload), 300);
+    let title =
+        shortened(&format!("{} · comparison · ringlog", identity::workload_label(&document.workload)), 300);
     let first = &a.runs[0].document;
     let sources = [a, b].map(|side| Source::from(side.clone()));
     let mut curves = charts(&sources)
@@ -86,7 +88,7 @@ fn header(document: &ComparisonDocument, a: &RunSet, b: &RunSet) -> String {
         out,
         "<header>\n<div>\n<p class=\"over\">Ringlog compare</p>\n<h1>{}</h1>\n{}{}<p class=\"sub\">{} {} · machine \
          <code>{}</code></p>\n</div>\n<div>{}</div>\n</header>\n",
-        escaped(&shortened(&document.workload, LINE_SHOWN_MAX)),
+        escaped(&shortened(identity::workload_label(&document.workload), LINE_SHOWN_MAX)),
         side("A", CLASSES[0], &document.a, a),
         side("B", CLASSES[1], &document.b, b),
         figure("pairs", document.pairs, &document.pairs.to_string()),

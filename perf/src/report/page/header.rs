@@ -4,12 +4,13 @@ use std::fmt::Write;
 
 use super::facts::{self, shortened, term};
 use super::html::{escaped, figure};
-use crate::report::calendar;
-use crate::report::data::{CheckVerdict, OTHERS_SHARE_MAX, Verdict};
+use crate::report::assessment::Severity;
+use crate::report::data::{CheckVerdict, OTHERS_SHARE_MAX};
 use crate::report::json::{Percentiles, Rates, RunReport};
 use crate::report::summary::repeated_reads_note;
 use crate::report::units;
 use crate::report::validity::{self, InvalidRunAdvice};
+use crate::report::{calendar, identity};
 
 /// Characters of the workload's name on the page.
 const TITLE_SHOWN_MAX: usize = 200;
@@ -21,14 +22,19 @@ const REASON_SHOWN_MAX: usize = 500;
 /// Title, verdict with its reasons, key figures.
 pub(super) fn header(document: &RunReport) -> String {
     let mut out = String::new();
-    let (class, word) = (badge_class(document.verdict), document.verdict.word());
-    let partial = if document.partial { "<span class=\"badge warn\">PARTIAL</span>" } else { "" };
+    let badge = |(severity, label): (Severity, &str)| {
+        format!("<span class=\"badge {}\">{label}</span>", severity.class())
+    };
+    let badges: Vec<String> = document.badges().into_iter().map(badge).collect();
     let _ = write!(
         out,
-        "<header>\n<div>\n<p class=\"over\">Ringlog bench</p>\n<h1>{}</h1>\n<p class=\"sub\">{} · {} s measured after {} s of \
+        "<header>\n<div>\n<p class=\"over\">Ringlog bench</p>\n<h1>{}</h1>\n\
+         <p class=\"sub\">Target <strong>{}</strong> · generator {}</p>\n<p class=\"sub\">{} · {} s measured after {} s of \
          warm-up · machine <code>{}</code></p>\n<p class=\"sub\">{}</p>\n<p class=\"sub\"><strong>{}</strong> · {}</p>\n\
-         </div>\n<div>{}{partial}</div>\n</header>\n",
-        escaped(&shortened(&document.workload, TITLE_SHOWN_MAX)),
+         </div>\n<div>{}</div>\n</header>\n",
+        escaped(&shortened(&identity::title(&document.workload, &document.broker), TITLE_SHOWN_MAX)),
+        escaped(&shortened(&identity::target(&document.broker), TITLE_SHOWN_MAX)),
+        escaped(&shortened(&document.tool_version, TITLE_SHOWN_MAX)),
         calendar::utc(document.started_unix_ms),
         units::significant_trimmed(document.throughput.wall_s),
         units::significant_trimmed(document.warm_up_s),
@@ -36,15 +42,11 @@ pub(super) fn header(document: &RunReport) -> String {
         escaped(&load_words(document)),
         term("Durability", &escaped(document.durability.displayed())),
         escaped(&broker_words(document)),
-        term("Validity", &format!("<span class=\"badge {class}\">{word}</span>")),
+        term("Validity", &badges.join(" ")),
     );
     verdict(&mut out, document);
     tiles(&mut out, document);
     out
-}
-
-fn badge_class(verdict: Verdict) -> &'static str {
-    if verdict == Verdict::Valid { "good" } else { "bad" }
 }
 
 fn broker_words(document: &RunReport) -> String {
@@ -92,8 +94,10 @@ fn load_words(document: &RunReport) -> String {
 
 fn verdict(out: &mut String, document: &RunReport) {
     let validity = &document.validity;
-    let class = if document.verdict == Verdict::Valid { "" } else { " bad" };
-    let _ = write!(out, "<div class=\"why{class}\">{} {}", plan_sentence(document), check_sentence(document));
+    let class =
+        document.badges().iter().map(|(severity, _)| *severity).fold(Severity::Good, Ord::max).class();
+    let _ =
+        write!(out, "<div class=\"why {class}\">{} {}", plan_sentence(document), check_sentence(document));
     let other_counts = document.check.other_counts();
     if !other_counts.is_empty() {
         let _ = write!(out, " Other records: {}.", other_counts.join(", "));
@@ -126,7 +130,8 @@ fn verdict(out: &mut String, document: &RunReport) {
         );
     }
     let caveats = document.caveats().into_iter().map(|caveat| format!("Note: {caveat}"));
-    let items = validity.reasons.iter().take(REASONS_SHOWN_MAX).cloned().chain(caveats);
+    let slos = document.slo_lines().take(REASONS_SHOWN_MAX).map(|line| format!("SLO {line}"));
+    let items = validity.reasons.iter().take(REASONS_SHOWN_MAX).cloned().chain(slos).chain(caveats);
     let items: String =
         items.map(|item| format!("<li>{}</li>", escaped(&shortened(&item, REASON_SHOWN_MAX)))).collect();
     if !items.is_empty() {

@@ -11,6 +11,7 @@ use super::shell;
 use crate::compare::overlay::{OverlayDocument, charts};
 use crate::compare::overlay_text::{FACT_HEADINGS, fact_cells};
 use crate::compare::source::{LatencySummary, Operation, Source};
+use crate::report::identity::DEFAULT_WORKLOAD;
 use crate::report::units;
 
 /// Limits that bound the page's size. The JSON output is complete.
@@ -41,7 +42,10 @@ fn title(document: &OverlayDocument) -> String {
     let native = document.sources.iter().filter(|entry| entry.facts.runs.is_some());
     let mut workloads = native.filter_map(|entry| entry.facts.workload.as_deref());
     let shared = workloads.next().filter(|first| workloads.all(|other| other == *first));
-    shortened(shared.unwrap_or("Latency comparison"), CELL_CHARACTERS_MAX)
+    shortened(
+        shared.filter(|name| *name != DEFAULT_WORKLOAD).unwrap_or("Latency comparison"),
+        CELL_CHARACTERS_MAX,
+    )
 }
 
 fn header(document: &OverlayDocument, title: &str) -> String {

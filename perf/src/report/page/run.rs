@@ -82,8 +82,14 @@ fn over_time(document: &RunReport) -> impl Iterator<Item = &'static Operation> {
 /// The whole page.
 pub(super) fn page(run: &Run) -> String {
     let Run { document, latency, intervals } = run;
-    let title =
-        facts::shortened(&format!("{} · {} · ringlog bench", document.workload, document.run_id), 300);
+    let title = facts::shortened(
+        &format!(
+            "{} · {} · ringlog bench",
+            crate::report::identity::title(&document.workload, &document.broker),
+            document.run_id
+        ),
+        300,
+    );
     let intervals = coarsened(intervals);
     let series = series(latency, document);
     shell::html(

@@ -36,7 +36,7 @@ pub fn page(document: &TrendDocument, here: &Path) -> String {
 }
 
 fn header(document: &TrendDocument) -> String {
-    let class = match document.status() {
+    let class = match document.status {
         TrendStatus::DataCheckFailed | TrendStatus::Regression => "bad",
         TrendStatus::NoRegression => "good",
         TrendStatus::NoVerdict => "warn",
@@ -47,7 +47,7 @@ fn header(document: &TrendDocument) -> String {
          <div>{}</div>\n</header>\n",
         facts::term(
             "Verdict",
-            &format!("<span class=\"badge {class}\">{}</span>", headline(document.status()))
+            &format!("<span class=\"badge {class}\">{}</span>", headline(document.status))
         )
     )
 }
@@ -59,7 +59,7 @@ fn section(index: usize, series: &TrendSeries, here: &Path) -> String {
     let rows: String = listed_runs(series).map(|run| row(index, series, run, here)).collect();
     format!(
         "<section class=\"series\">\n<h2>{}</h2>\n<p class=\"lead\">{}</p>\n{charts}<h3>Latest runs and earlier regressions</h3>\n{}</section>\n",
-        escaped(&shortened(&series.workload, NAME_MAX)),
+        escaped(&shortened(&series.title, NAME_MAX)),
         escaped(&shortened(&describe(series), DESCRIPTION_MAX)),
         table("", &["run", "started (UTC)", "broker"], &labels, &rows)
     )
@@ -97,7 +97,7 @@ fn method(document: &TrendDocument) -> String {
             become the baseline.")),
         ("Verdict", "The latest run of each series determines the verdict; informational metrics do not count. One run is weak \
             evidence, so confirm a regression with ringlog bench compare.".to_string()),
-        ("Hollow points", "These runs are invalid or partial, or failed their data check. Only the invalid ones are assessed, \
+        ("Hollow points", "These runs are invalid, partial or unchecked, or failed their data check. Invalid ones are assessed, \
             because a regression can itself make a run miss its rate.".to_string()),
     ];
     facts::explained("How regressions are marked", &entries)

@@ -83,7 +83,13 @@ fn header(document: &VersusReport) -> String {
     let goals = || document.rows.iter().flat_map(|row| &row.goals);
     let count = |verdict| goals().filter(|goal| goal.verdict == verdict && !goal.in_doubt).count();
     let (reached, missed) = (count(GoalVerdict::Reached), count(GoalVerdict::Missed));
-    let badge = if missed > 0 { "bad" } else { "good" };
+    let badge = if missed > 0 {
+        "bad"
+    } else if reached < goals().count() {
+        "warn"
+    } else {
+        "good"
+    };
     let badge = match goals().count() {
         0 => String::new(),
         all => format!("<span class=\"badge {badge}\">{reached} of {all} goals reached</span>"),

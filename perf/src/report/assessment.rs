@@ -1,0 +1,73 @@
+//! The labels that sum up a run. A run is green only if it is valid, complete and verified, and met every limit.
+
+use super::data::{CheckVerdict, SloResult, Verdict};
+use super::json::RunReport;
+
+/// The colour of a label.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Assessed, and passed.
+    Good,
+    /// Not fully assessed.
+    Warn,
+    /// Failed.
+    Bad,
+}
+
+impl Severity {
+    /// Its class in the style sheet.
+    pub fn class(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Warn => "warn",
+            Self::Bad => "bad",
+        }
+    }
+}
+
+impl RunReport {
+    /// The verdict, followed by everything that qualifies it.
+    pub fn badges(&self) -> Vec<(Severity, &'static str)> {
+        let has_slo = |severity| self.slo.iter().any(|slo| self.slo_severity(slo) == severity);
+        let unchecked = if self.check.is_incomplete() { "DATA CHECK INCOMPLETE" } else { "DATA NOT CHECKED" };
+        let qualifiers = [
+            self.partial.then_some((Severity::Warn, "PARTIAL")),
+            (self.check.verdict == CheckVerdict::NotChecked).then_some((Severity::Warn, unchecked)),
+            has_slo(Severity::Bad).then_some((Severity::Bad, "SLO VIOLATED")),
+            has_slo(Severity::Warn).then_some((Severity::Warn, "SLO NOT ASSESSED")),
+        ];
+        let severity = match self.verdict {
+            Verdict::Valid if qualifiers.iter().all(Option::is_none) => Severity::Good,
+            Verdict::Valid => Severity::Warn,
+            Verdict::Invalid | Verdict::DataCheckFailed => Severity::Bad,
+        };
+        std::iter::once((severity, self.verdict.word())).chain(qualifiers.into_iter().flatten()).collect()
+    }
+
+    /// One line per limit, such as `met: check.lost <= 0 · actual: 0`.
+    pub(super) fn slo_lines(&self) -> impl Iterator<Item = String> {
+        self.slo.iter().map(|slo| {
+            let result = match self.slo_severity(slo) {
+                Severity::Good => "met",
+                Severity::Warn => "NOT ASSESSED",
+                Severity::Bad => "VIOLATED",
+            };
+            let actual = match slo.value {
+                None => "not measured, or too few samples".to_string(),
+                Some(value) if self.partial => format!("{value} in a partial run"),
+                Some(value) => value.to_string(),
+            };
+            format!("{result}: {} {} · actual: {actual}", slo.key, slo.limit)
+        })
+    }
+
+    fn slo_severity(&self, slo: &SloResult) -> Severity {
+        if self.partial || slo.value.is_none() {
+            Severity::Warn
+        } else if slo.held {
+            Severity::Good
+        } else {
+            Severity::Bad
+        }
+    }
+}
