@@ -53,6 +53,7 @@ pub(super) fn description(
         consumer_lag: None,
         events: Vec::new(),
         validity: Default::default(),
+        faults: None,
         failover: None,
         transactions: None,
         consumer_groups: None,

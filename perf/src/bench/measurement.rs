@@ -11,6 +11,7 @@ use anyhow::Context;
 use super::cluster::Killer;
 use super::disk::SpaceGuard;
 use super::distributed::Role;
+use super::faults::FaultInjector;
 use super::live_metrics::LiveMetrics;
 use super::profile::Profiler;
 use super::progress::PhaseDisplay;
@@ -52,11 +53,13 @@ impl Measurement<'_> {
     pub(super) fn run(self, target: &mut Target) -> anyhow::Result<(Run, Outcome)> {
         let partial = &Mutex::new(PartialRun::new(&self.settled.plan));
         let space = matches!(target, Target::Own { .. }).then(|| SpaceGuard::of(self.args));
-        let mut observer = RunObserver::new(self, target);
+        let faults = &Mutex::new(FaultInjector::new(&self.args.commands, &self.settled.plan, self.dir)?);
+        let mut observer = RunObserver::new(self, target, faults);
         let outcome = std::thread::scope(|scope| {
             let (updates, received) = sync_channel(PROGRESS_QUEUE);
             let thread = std::thread::Builder::new().name("load".to_string());
-            let generator = thread.spawn_scoped(scope, move || self.drive(partial, space, &updates))?;
+            let generator =
+                thread.spawn_scoped(scope, move || self.drive(partial, faults, space, &updates))?;
             for progress in received {
                 observer.update(&progress);
                 observer.report_if_due(partial);
@@ -70,11 +73,13 @@ impl Measurement<'_> {
     fn drive(
         self,
         partial: &Mutex<PartialRun>,
+        faults: &Mutex<FaultInjector>,
         space: Option<SpaceGuard<'_>>,
         updates: &SyncSender<Progress>,
     ) -> anyhow::Result<Outcome> {
         let mut shortage = None;
         let mut on_progress = |progress: Progress| {
+            lock(faults).update(&progress);
             lock(partial).add(&progress);
             if let Some(metrics) = self.metrics {
                 metrics.record(&progress);
@@ -101,8 +106,8 @@ pub(super) fn save(role: &Role, run: &Run, outcome: &Outcome, dir: &Path) -> any
         .with_context(|| format!("cannot write the report to {}", dir.display()))
 }
 
-fn lock(partial: &Mutex<PartialRun>) -> MutexGuard<'_, PartialRun> {
-    partial.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Shows progress, samples the brokers and writes interim reports.
@@ -112,6 +117,7 @@ struct RunObserver<'a> {
     local: LocalObserver,
     remote: RemoteObserver,
     killer: Killer<'a>,
+    faults: &'a Mutex<FaultInjector>,
     durability: Option<DurabilityMode>,
     phase: Option<Phase>,
     display: Option<PhaseDisplay>,
@@ -120,7 +126,11 @@ struct RunObserver<'a> {
 }
 
 impl<'a> RunObserver<'a> {
-    fn new(load: Measurement<'a>, target: &'a mut Target) -> RunObserver<'a> {
+    fn new(
+        load: Measurement<'a>,
+        target: &'a mut Target,
+        faults: &'a Mutex<FaultInjector>,
+    ) -> RunObserver<'a> {
         let plan = &load.settled.plan;
         RunObserver {
             load,
@@ -128,6 +138,7 @@ impl<'a> RunObserver<'a> {
             local: LocalObserver::default(),
             remote: RemoteObserver::new(load.args, plan),
             killer: Killer { plan, done: None },
+            faults,
             durability: None,
             phase: None,
             display: None,
@@ -189,7 +200,9 @@ impl<'a> RunObserver<'a> {
     fn finish(mut self, outcome: &Outcome) -> Run {
         self.end_phase();
         self.remote.finish();
+        let failed_commands = lock(self.faults).finish();
         let mut run = self.report(outcome);
+        run.document.validity.reasons.extend(failed_commands);
         if self.load.settled.kill_one && self.killer.done.flatten().is_none() && !outcome.interrupted {
             let reason = "no broker was killed: the run ended too early, or no partition leader was found";
             run.document.validity.reasons.push(reason.to_string());
@@ -210,6 +223,7 @@ impl<'a> RunObserver<'a> {
         run.document.failover = outcome::failover(outcome, self.killer.done.flatten());
         self.remote.annotate(&mut run.document);
         role.annotate(&mut run.document);
+        lock(self.faults).annotate(&mut run.document);
         run
     }
 }

@@ -16,6 +16,7 @@
 //! | `target` | The broker under test: local, null or external |
 //! | `child` | Starts and stops a local broker |
 //! | `cluster` | Local clusters (`--nodes`) and `--kill-one` |
+//! | `faults` | The commands of `--at`, and the recovery from each |
 //! | `replication` | Single-replica baseline runs that show the cost of replication |
 //! | `cpu_stats` | CPU steal time and CPU use by other processes |
 //! | `profile` | Profiles the broker with Linux `perf` |
@@ -61,6 +62,7 @@ pub(crate) mod describe;
 pub mod disk;
 mod disk_stats;
 pub mod distributed;
+mod faults;
 mod first_run;
 pub mod floors;
 mod io_backend;
@@ -106,6 +108,7 @@ use crate::default_dirs;
 use crate::security::SecurityArgs;
 use crate::versus::{self, VersusArgs};
 
+pub use faults::ScheduledCommand;
 pub use run::{run, run_default};
 pub(crate) use run_floors::generator_ceiling;
 pub use side::BrokerSettingChecks;
@@ -120,6 +123,10 @@ pub struct Bench {
     /// Options for a single benchmark.
     #[command(flatten)]
     pub args: BenchArgs,
+    /// Run a shell command this long after the warm-up, and report the latency around it and the time to recover; may be
+    /// repeated
+    #[arg(long, value_name = "TIME=COMMAND", conflicts_with = "worker", help_heading = "Faults")]
+    at: Vec<ScheduledCommand>,
 }
 
 /// Subcommands of `ringlog bench`.
@@ -169,8 +176,12 @@ impl Bench {
 /// Whatever kept it from starting, or its report from being written.
 pub fn answer(bench: &Bench, known: BrokerSettingChecks) -> anyhow::Result<u8> {
     match &bench.question {
-        None if workload::asks_for_search(&bench.args)? => sweep::search_for(&bench.args),
-        None => run(&bench.args),
+        None if workload::asks_for_search(&bench.args)? => {
+            let refusal = "--at applies to a single run, but this workload searches for a rate; add --rate";
+            anyhow::ensure!(bench.at.is_empty(), crate::exit::UsageError::new(refusal));
+            sweep::search_for(&bench.args)
+        }
+        None => run(&BenchArgs { commands: bench.at.clone(), ..bench.args.clone() }),
         Some(BenchCommand::Search(args)) => sweep::search(args),
         Some(BenchCommand::Curve(args)) => sweep::curve(args),
         Some(BenchCommand::Noise(args)) => noise::run(args),
@@ -265,6 +276,9 @@ pub struct BenchArgs {
     /// Skip the final verification read in --mode produce and after a leader change
     #[arg(long, help_heading = "Generator")]
     pub no_read_back: bool,
+    /// The values of `--at`, which subcommands do not accept.
+    #[arg(skip)]
+    pub commands: Vec<ScheduledCommand>,
     /// Options for observing external brokers.
     #[command(flatten)]
     pub remote: remote::RemoteArgs,

@@ -5,7 +5,7 @@ use anyhow::Context;
 use super::replication::SingleReplicaBaseline;
 use super::run_floors::RunFloors;
 use super::session::BenchSession;
-use super::{BenchArgs, first_run, slo};
+use super::{BenchArgs, faults, first_run, slo};
 use crate::exit;
 use crate::exit::sentence;
 use crate::load::Outcome;
@@ -32,11 +32,13 @@ pub fn run_default() -> anyhow::Result<u8> {
 fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) -> anyhow::Result<u8> {
     let mut session = BenchSession::open(args)?;
     let settled = session.settle(&args.knobs, None)?;
+    faults::check(&args.commands, &settled.plan)?;
     let around = RunFloors::before(args, &settled.plan, &session.broker_cpus(&settled))?;
     session.start(&settled)?;
     session.header(&settled);
     let out = session.out().to_path_buf();
-    let mut turns = SingleReplicaBaseline::beside(&settled, &args.knobs);
+    // The effect of a fault would be reported as a cost of replication.
+    let mut turns = SingleReplicaBaseline::beside(&settled, &args.knobs).filter(|_| args.commands.is_empty());
     turns.as_mut().map_or(Ok(()), |turns| turns.take(&mut session))?;
     let slos = settled.slos.clone();
     let measured = session.measure(&args.knobs, settled, None);

@@ -130,6 +130,7 @@ fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
     let single_broker = report.broker.pid.map(|_| 1);
     let counts = [
         ("generator threads", Some(report.generator.threads.len().max(1) as i64)),
+        ("--at commands", Some(report.faults.as_ref().map_or(0, |faults| faults.commands.len() as i64))),
         ("workers", Some(report.generator.workers.len().max(1) as i64)),
         ("brokers", brokers.or(single_broker)),
         ("replication factor", replicas.or(single_broker)),

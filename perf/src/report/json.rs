@@ -17,6 +17,7 @@ use super::data::{
     displayed_durability,
 };
 use super::events::TimelineEvent;
+use super::faults::Faults;
 use super::generator::GeneratorFacts;
 use super::groups::ConsumerGroups;
 use super::quantile::{LADDER, carried_ns};
@@ -108,6 +109,9 @@ pub struct RunReport {
     /// Several brokers of our own, and what replication takes; `None` with one.
     #[serde(default)]
     pub cluster: Option<Cluster>,
+    /// The commands of `--at` and their effects; `None` without any.
+    #[serde(default)]
+    pub faults: Option<Faults>,
     /// Partitions that lost their leader under load; `None` if all kept it.
     #[serde(default)]
     pub failover: Option<Failover>,

@@ -18,6 +18,7 @@ pub mod curve;
 pub mod data;
 pub mod disk;
 pub mod events;
+pub mod faults;
 pub mod floors;
 pub(crate) mod folder;
 pub mod generator;

@@ -200,6 +200,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             ..Validity::default()
         },
         cluster: Some(cluster(records)),
+        faults: None,
         failover: Some(failover()),
         transactions: Some(transactions(records)),
         floors: Some(floors()),

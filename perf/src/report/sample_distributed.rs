@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use super::data::Interval;
 use super::events::{EventKind, TimelineEvent};
+use super::faults::{FaultCommand, FaultEffect, FaultPeriod, Faults, NormalRange};
 use super::generator::{GeneratorFacts, GeneratorThread, WorkerFacts};
 use super::groups::ConsumerGroups;
 use super::json::{Produce, Rates};
@@ -31,6 +33,7 @@ pub fn run(seed: u64) -> Run {
         clock_error_us: Some(120.0),
     };
     report.load.topics = 20;
+    report.faults = Some(faults(&run.intervals));
     report.consumer_groups = Some(ConsumerGroups {
         protocol: "classic".to_string(),
         commits: 1_200,
@@ -113,4 +116,35 @@ fn add_tail(Run { document: report, intervals, .. }: &mut Run) {
         event(EventKind::LeaderChange, 11.1, 0.8, "2 partitions moved from broker 2 to brokers 1, 3"),
         event(EventKind::Rebalance, 11.6, 0.012, "2 new member assignments"),
     ]);
+}
+
+fn faults(intervals: &[Interval]) -> Faults {
+    let period = |intervals: &[Interval]| {
+        let mut merged = intervals[0].clone();
+        intervals[1..].iter().for_each(|interval| merged.merge(interval));
+        Some(FaultPeriod::from(&merged))
+    };
+    let recovery_s = Some(1.9);
+    Faults {
+        before: period(&intervals[..5]),
+        normal: Some(NormalRange {
+            response_p99_us: 12_000.0,
+            end_to_end_p99_us: 12_500.0,
+            records_per_s: 16_000.0,
+            records_read_per_s: 16_000.0,
+        }),
+        recovery_s,
+        commands: vec![FaultCommand {
+            command: "ssh broker2 sudo systemctl restart ringlog".to_string(),
+            at_s: 5.0,
+            started_s: Some(5.1),
+            took_s: Some(1.2),
+            exit_code: Some(0),
+            effect: FaultEffect {
+                during: period(&intervals[5..7]),
+                after: period(&intervals[7..]),
+                recovery_s,
+            },
+        }],
+    }
 }

@@ -57,6 +57,7 @@ pub fn figures(run: &Run) -> String {
     for (_, name, figures, meaning) in document.consumer_groups.iter().flat_map(ConsumerGroups::rows) {
         row(&mut out, name, figures, meaning);
     }
+    faults(&mut out, document);
     throughput(&mut out, document);
     if let Some(transactions) = &document.transactions {
         line(&mut out, &format!("txn {}", transactions.sentence()));
@@ -150,6 +151,23 @@ fn tail(out: &mut String, document: &RunReport) {
     events.by_ref().take(LISTED_MAX).for_each(|event| line(out, &event.sentence()));
     if let more @ 1.. = events.count() as u64 {
         line(out, &format!("{} in the report", units::counted(more, "more event")));
+    }
+}
+
+fn faults(out: &mut String, document: &RunReport) {
+    let Some(faults) = &document.faults else { return };
+    for (name, period) in faults.periods() {
+        let rate = units::grouped(period.records_per_s.round() as u64);
+        match period.response_us {
+            Some(figures) => row(out, &name, figures, &format!("{} · {rate}/s", period.span())),
+            None => line(out, &format!("{name:9} no records acknowledged in {}", period.span())),
+        }
+    }
+    for (number, command) in (1..).zip(&faults.commands) {
+        line(
+            out,
+            &format!("command {number} {} · {}: {}", command.status(), command.recovery(), command.command),
+        );
     }
 }
 

@@ -3,6 +3,7 @@
 mod bench;
 mod bench_cleanup;
 mod bench_existing;
+mod bench_faults;
 mod bench_groups;
 mod bench_remote;
 mod bench_soak;

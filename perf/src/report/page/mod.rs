@@ -28,6 +28,7 @@ mod disk;
 mod distribution;
 mod events;
 mod facts;
+mod faults;
 mod floors;
 mod forest;
 mod frame;

@@ -7,8 +7,8 @@ use super::heatmap::{HeatScale, heatmap};
 use super::html::figure;
 use super::marks::Marks;
 use super::{
-    breakdown, cluster, disk, distribution, events, facts, floors, generator, groups, header, profile,
-    remote, shell, stages, timeline, transactions, warm,
+    breakdown, cluster, disk, distribution, events, facts, faults, floors, generator, groups, header,
+    profile, remote, shell, stages, timeline, transactions, warm,
 };
 use crate::load::interval::coarsened;
 use crate::report::Run;
@@ -97,6 +97,7 @@ pub(super) fn page(run: &Run) -> String {
         &[
             header::header(document),
             percentiles(&series, document),
+            faults::faults(document),
             distribution::section(&series),
             breakdown::brokers(document),
             breakdown::partitions(document),

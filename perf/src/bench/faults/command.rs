@@ -1,0 +1,153 @@
+//! One `--at` command and its process.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::str::FromStr;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+
+use crate::bench::quantity::DurationArg;
+use crate::report::faults::{FaultCommand, FaultEffect};
+use crate::report::{folder, terminal};
+use crate::security::secrets::redacted;
+
+/// The value of `--at`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScheduledCommand {
+    /// From the start of the measurement.
+    pub(super) at: Duration,
+    line: String,
+}
+
+impl FromStr for ScheduledCommand {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (at, line) = text
+            .split_once('=')
+            .filter(|(_, line)| !line.trim().is_empty())
+            .ok_or("expected TIME=COMMAND, such as 60s='ssh broker2 systemctl stop ringlog'")?;
+        Ok(ScheduledCommand { at: at.parse::<DurationArg>()?.0, line: line.to_string() })
+    }
+}
+
+enum ProcessState {
+    Pending,
+    Running { child: Child, since: Instant },
+    Exited { code: i32, took: Duration },
+    Failed(io::Error),
+}
+
+pub(super) struct CommandRun {
+    command: ScheduledCommand,
+    log_name: String,
+    log: File,
+    started: Option<Duration>,
+    state: ProcessState,
+}
+
+impl CommandRun {
+    pub(super) fn prepare(command: ScheduledCommand, number: usize, dir: &Path) -> anyhow::Result<Self> {
+        let log_name = format!("command-{number}.log");
+        let log = folder::claim(dir, &log_name)
+            .and_then(File::create)
+            .with_context(|| format!("cannot create {log_name} in {}", dir.display()))?;
+        Ok(CommandRun { command, log_name, log, started: None, state: ProcessState::Pending })
+    }
+
+    /// Returns true once, when the command becomes due.
+    pub(super) fn start_if_due(&mut self, elapsed: Duration) -> bool {
+        if self.started.is_some() || elapsed < self.command.at {
+            return false;
+        }
+        self.started = Some(elapsed);
+        self.state = match self.spawn() {
+            Ok(child) => ProcessState::Running { child, since: Instant::now() },
+            Err(error) => ProcessState::Failed(error),
+        };
+        true
+    }
+
+    fn spawn(&self) -> io::Result<Child> {
+        Command::new("/bin/sh")
+            .args(["-c", "--", &self.command.line])
+            .stdin(Stdio::null())
+            // A daemon that the command starts would keep an inherited pipe open after the run.
+            .stdout(self.log.try_clone()?)
+            .stderr(self.log.try_clone()?)
+            // Ctrl-C must not end `stop; sleep 10; start` halfway.
+            .process_group(0)
+            .spawn()
+    }
+
+    /// Returns when the command exited, from the start of the measurement.
+    pub(super) fn poll(&mut self) -> Option<Duration> {
+        if let ProcessState::Running { child, since } = &mut self.state {
+            self.state = match child.try_wait().transpose()? {
+                Ok(status) => {
+                    let code = status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0));
+                    ProcessState::Exited { code, took: since.elapsed() }
+                }
+                Err(error) => ProcessState::Failed(error),
+            };
+        }
+        Some(self.started? + self.exit()?.1)
+    }
+
+    fn exit(&self) -> Option<(i32, Duration)> {
+        match self.state {
+            ProcessState::Exited { code, took } => Some((code, took)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn report(&self, effect: FaultEffect) -> FaultCommand {
+        FaultCommand {
+            command: self.command.line.split(' ').map(redacted).collect::<Vec<_>>().join(" "),
+            at_s: self.command.at.as_secs_f64(),
+            started_s: self.started.map(|at| at.as_secs_f64()),
+            took_s: self.exit().map(|(_, took)| took.as_secs_f64()),
+            exit_code: self.exit().map(|(code, _)| code),
+            effect,
+        }
+    }
+
+    /// Describes the command's failure, if any.
+    pub(super) fn finish(&mut self) -> Option<String> {
+        self.poll();
+        let name = format!("the command at {}", DurationArg(self.command.at));
+        match &self.state {
+            ProcessState::Pending => Some(format!("{name} was not run, because the load ended earlier")),
+            ProcessState::Running { child, .. } => {
+                terminal::note(&format!("note    {name} is still running as process group {}", child.id()));
+                None
+            }
+            ProcessState::Exited { code: 0, .. } => None,
+            ProcessState::Exited { code, .. } => {
+                Some(format!("{name} failed with exit code {code}; see {}", self.log_name))
+            }
+            ProcessState::Failed(error) => Some(format!("{name} could not be run: {error}")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_is_everything_after_the_first_equals_sign() {
+        let line = "kubectl delete pod -l app=ringlog".to_string();
+        assert_eq!(
+            format!("1.5m={line}").parse(),
+            Ok(ScheduledCommand { at: Duration::from_secs(90), line })
+        );
+        for bad in ["60s", "60s= ", "soon=true", "-1s=true"] {
+            assert!(bad.parse::<ScheduledCommand>().is_err(), "{bad}");
+        }
+    }
+}

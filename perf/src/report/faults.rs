@@ -1,0 +1,158 @@
+//! The commands of `--at`, and the load before, during and after each of them.
+
+use serde::{Deserialize, Serialize};
+
+use super::data::Interval;
+use super::events::{EventKind, TimelineEvent};
+use super::json::{Percentiles, Rates};
+use super::units;
+
+/// The `faults` section of a report.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Faults {
+    /// The time before the first command.
+    pub before: Option<FaultPeriod>,
+    /// What counts as recovered; `None` if no load preceded the first command.
+    pub normal: Option<NormalRange>,
+    /// The longest recovery; `None` unless the load recovered from every command.
+    pub recovery_s: Option<f64>,
+    /// In order of time.
+    pub commands: Vec<FaultCommand>,
+}
+
+/// The limits of a normal interval.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct NormalRange {
+    /// The highest p99 of response time.
+    pub response_p99_us: f64,
+    /// The highest p99 of end-to-end latency.
+    pub end_to_end_p99_us: f64,
+    /// The lowest rate of acknowledged records.
+    pub records_per_s: f64,
+    /// The lowest rate of consumed records.
+    pub records_read_per_s: f64,
+}
+
+/// One command. Times count from the start of the measurement.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FaultCommand {
+    /// For display only.
+    pub command: String,
+    /// The scheduled start.
+    pub at_s: f64,
+    /// The actual start; `None` if it was not run.
+    pub started_s: Option<f64>,
+    /// How long it ran; `None` until it exits.
+    pub took_s: Option<f64>,
+    /// As a shell reports it; `None` until it exits.
+    pub exit_code: Option<i32>,
+    /// Its effect on the load.
+    #[serde(flatten)]
+    pub effect: FaultEffect,
+}
+
+/// The load from one command to the next.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub struct FaultEffect {
+    /// Up to the end of the disturbance; `None` if there was none.
+    pub during: Option<FaultPeriod>,
+    /// The rest; `None` if the disturbance did not end.
+    pub after: Option<FaultPeriod>,
+    /// From the command's start until the load was normal again.
+    pub recovery_s: Option<f64>,
+}
+
+/// Consecutive intervals, merged.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct FaultPeriod {
+    /// From the start of the measurement.
+    pub start_s: f64,
+    /// Length.
+    pub length_s: f64,
+    /// Acknowledged records.
+    pub records_per_s: f64,
+    /// Consumed records.
+    pub records_read_per_s: f64,
+    /// Response times of the records that were acknowledged in the period.
+    pub response_us: Option<Percentiles>,
+    /// End-to-end latency of the records that were consumed in the period.
+    pub end_to_end_us: Option<Percentiles>,
+}
+
+impl From<&Interval> for FaultPeriod {
+    fn from(interval: &Interval) -> Self {
+        let per_s = |records| Rates::of(records, 0, interval.length).records_per_s;
+        FaultPeriod {
+            start_s: interval.start.as_secs_f64(),
+            length_s: interval.length.as_secs_f64(),
+            records_per_s: per_s(interval.counts.records_in),
+            records_read_per_s: per_s(interval.counts.records_out),
+            response_us: Percentiles::of(interval.latency.produce_response.as_ref()),
+            end_to_end_us: Percentiles::of(interval.latency.end_to_end.as_ref()),
+        }
+    }
+}
+
+impl FaultPeriod {
+    /// For example `60–63 s`.
+    pub(super) fn span(&self) -> String {
+        format!("{:.0}–{:.0} s", self.start_s, self.start_s + self.length_s)
+    }
+}
+
+impl Faults {
+    /// Every period with its name, in order of time.
+    pub(super) fn periods(&self) -> impl Iterator<Item = (String, FaultPeriod)> {
+        let later = (1..).zip(&self.commands).flat_map(|(number, FaultCommand { effect, .. })| {
+            [(format!("during {number}"), effect.during), (format!("after {number}"), effect.after)]
+        });
+        let all = std::iter::once(("before".to_string(), self.before)).chain(later);
+        all.filter_map(|(name, period)| Some((name, period?)))
+    }
+}
+
+impl NormalRange {
+    /// The limits that apply to a load like `before`, in words.
+    pub(super) fn sentence(&self, before: &FaultPeriod) -> String {
+        let latency = |name, us: f64| format!("{name} p99 up to {}", units::latency((us * 1e3) as u64));
+        let rate = |name, per_s: f64| {
+            (per_s >= 1.0).then(|| format!("about {} records/s or more {name}", units::grouped(per_s as u64)))
+        };
+        let limits = [
+            before.response_us.map(|_| latency("response", self.response_p99_us)),
+            before.end_to_end_us.map(|_| latency("end-to-end", self.end_to_end_p99_us)),
+            rate("acknowledged", self.records_per_s),
+            rate("read", self.records_read_per_s),
+        ];
+        limits.into_iter().flatten().collect::<Vec<_>>().join(" · ")
+    }
+}
+
+impl FaultCommand {
+    /// Its mark on the timeline, if it was run.
+    pub(crate) fn event(&self) -> Option<TimelineEvent> {
+        let (start_s, length_s) = (self.started_s?, self.took_s.unwrap_or(0.0));
+        Some(TimelineEvent { kind: EventKind::Command, start_s, length_s, label: self.command.clone() })
+    }
+
+    /// When the command ran and how it ended.
+    pub(super) fn status(&self) -> String {
+        match (self.started_s, self.exit_code.zip(self.took_s)) {
+            (None, _) => format!("at {:.1} s · not run", self.at_s),
+            (Some(at), None) => format!("at {at:.1} s · did not finish"),
+            (Some(at), Some((code, took))) => format!("at {at:.1} s · exit code {code} after {took:.1} s"),
+        }
+    }
+
+    /// Its effect on the load, in words.
+    pub(super) fn recovery(&self) -> String {
+        let FaultEffect { during, after, recovery_s } = self.effect;
+        match (during, after, recovery_s) {
+            (None, None, _) => "not assessed".to_string(),
+            (None, Some(_), _) => "no measurable effect".to_string(),
+            (Some(_), _, None) => "did not recover".to_string(),
+            (Some(_), Some(_), Some(seconds)) => format!("recovered in {seconds:.1} s"),
+            (Some(_), None, Some(seconds)) => format!("recovered in {seconds:.1} s, after a later command"),
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The commands of `--at`, and the load before, during and after each of them.
+
+use super::table::{number, table, text, titled};
+use crate::report::json::RunReport;
+use crate::report::units;
+
+/// Empty for a run without commands.
+pub(super) fn faults(document: &RunReport) -> String {
+    let Some(faults) = &document.faults else { return String::new() };
+    let commands = (1..).zip(&faults.commands).map(|(position, command)| {
+        let name = titled(&format!("command {position}"), &command.status());
+        format!("{name}<td>{}</td><td><code>{}</code></td>", command.recovery(), text(&command.command))
+    });
+    let periods = faults.periods().map(|(name, period)| {
+        let latencies = [period.response_us, period.end_to_end_us]
+            .into_iter()
+            .flat_map(|figures| figures.map_or([None; 3], |us| [us.p50, us.p99, Some(us.max)]))
+            .map(|us| us.map(|us| units::milliseconds((us * 1e3).round() as u64)));
+        let rates = [period.records_per_s, period.records_read_per_s]
+            .map(|rate| Some(units::grouped(rate.round() as u64)));
+        titled(&name, &period.span()) + &latencies.chain(rates).map(number).collect::<String>()
+    });
+    let heads = ["response p50", "p99", "max", "end to end p50", "p99", "max", "acknowledged/s", "read/s"];
+    let normal = faults.normal.zip(faults.before).map(|(normal, before)| {
+        format!("<p class=\"lead below\">A normal second has: {}.</p>\n", normal.sentence(&before))
+    });
+    format!(
+        "<section>\n<h2>Faults</h2>\n<p class=\"lead\">These commands were scheduled with <code>--at</code>; the \
+         command that repeats this run omits them. A record counts in the period in which it completed.</p>\n{}{}{}\
+         </section>\n",
+        table(&["", "effect", "command line"], &[], commands),
+        table(&["milliseconds"], &heads, periods),
+        normal.unwrap_or_default(),
+    )
+}

@@ -1,0 +1,53 @@
+//! `ringlog bench --at`.
+
+use std::process::Command;
+
+use crate::bench::{bench_with, is_clean};
+use crate::place::directory;
+
+#[test]
+fn commands_run_in_order_of_time_and_a_stall_follows_the_baseline() {
+    let dir = directory();
+    // The benchmark's children are this shell and the broker.
+    let pause =
+        "1s=broker=$(cat /proc/$PPID/task/$PPID/children); kill -STOP $broker; sleep 1.5; kill -CONT $broker";
+    let fail = "2s=echo '<b>output' password=secret ; exit 3";
+    let args = ["--rate", "500", "--warmup", "300ms", "--duration", "5s", "--at", fail, "--at", pause];
+    let (output, report) = bench_with(dir.path(), &args);
+    is_clean(&report);
+
+    let (faults, commands) = (&report["faults"], &report["faults"]["commands"]);
+    assert_eq!([&commands[0]["exit_code"], &commands[1]["exit_code"]], [0, 3], "{faults}");
+    assert!(commands[0]["started_s"].as_f64() >= Some(1.0), "{faults}");
+    let later = [&commands[1]["during"], &commands[1]["after"]];
+    assert!(later.iter().any(|period| period["response_us"]["max"].as_f64() > Some(1e6)), "{faults}");
+    let end = |period: &serde_json::Value| Some(period["start_s"].as_f64()? + period["length_s"].as_f64()?);
+    assert_eq!(end(later[1]).or(end(later[0])), Some(5.0), "the last interval is assessed: {faults}");
+
+    assert_eq!(output.status.code(), Some(6));
+    assert!(report["validity"]["reasons"].to_string().contains("the command at 2s failed with exit code 3"));
+    let read = |name| std::fs::read_to_string(dir.path().join("run").join(name)).unwrap();
+    assert!(read("command-2.log").starts_with("<b>output"));
+    let page = read("index.html");
+    assert!(page.contains("&lt;b&gt;output") && !page.contains("<b>output") && !page.contains("=secret"));
+    assert!(!report["command_line"].to_string().contains("kill -STOP"));
+}
+
+#[test]
+fn commands_are_refused_in_files_outside_the_measurement_and_for_several_runs() {
+    let dir = directory();
+    std::fs::write(dir.path().join("load.toml"), "at = ['1s=>ran']").unwrap();
+    for (line, expected) in [
+        ("--workload load.toml", "load.toml"),
+        ("--duration 5s --at 5s=>ran", "--at 5s must leave 1s"),
+        ("--at 0s=>ran", "--at 0s must leave 1s"),
+        ("curve --rates 10,20 --at 1s=>ran", "unexpected argument '--at'"),
+        ("-b 127.0.0.1:1 --worker 0/2 --run-id r --at 1s=>ran", "cannot be used with"),
+    ] {
+        let mut bench = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let output = bench.arg("bench").args(line.split(' ')).current_dir(dir.path()).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && error.contains(expected), "{line}: {error}");
+    }
+    assert!(!dir.path().join("ran").exists());
+}
