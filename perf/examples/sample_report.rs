@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
+use perf::compare::capacity::CapacityDocument;
 use perf::compare::import::{self, InputArgument, TimeUnit};
 use perf::compare::trend::history::RunHistory;
 use perf::compare::trend::series::{TrendDocument, TrendOptions};
@@ -55,14 +56,7 @@ fn main() -> anyhow::Result<()> {
     disturbed.write(&dir.join("disturbed"))?;
     report::print_summary(&disturbed);
 
-    let curve = dir.join("curve");
-    std::fs::create_dir_all(&curve)?;
-    let searched = sample::curve(&run.document);
-    report::curve::write(&curve, &searched)?;
-    for point in &searched.points {
-        disturbed.write(&curve.join(&point.run))?;
-    }
-    println!("curve   {}", curve.join("index.html").display());
+    write_capacity(&dir)?;
 
     let versus = dir.join("versus");
     let document =
@@ -70,6 +64,16 @@ fn main() -> anyhow::Result<()> {
     std::fs::write(versus.join("versus.json"), serde_json::to_string_pretty(&document)?)?;
     std::fs::write(versus.join("index.html"), page::versus(&document, &versus))?;
     println!("versus  {}", versus.join("index.html").display());
+    Ok(())
+}
+
+/// A search and two curves, and their comparison.
+fn write_capacity(dir: &Path) -> anyhow::Result<()> {
+    let command_line = "ringlog report compare curve small-disks large-disks".to_string();
+    let document = CapacityDocument::read(&report::sample_sweep::write_systems(dir)?, command_line)?;
+    std::fs::write(dir.join("capacity.json"), serde_json::to_string_pretty(&document)?)?;
+    std::fs::write(dir.join("capacity.html"), page::capacity(&document, dir))?;
+    println!("curves  {}", dir.join("capacity.html").display());
     Ok(())
 }
 

@@ -134,7 +134,7 @@ pub struct Bench {
 pub enum BenchCommand {
     /// Measure the load generator's own limit against an in-memory null broker
     Null(Box<BenchArgs>),
-    /// Find the highest rate that meets a latency limit
+    /// Find the highest rate that meets a latency limit while consumers keep up
     Search(Box<sweep::SearchArgs>),
     /// Measure latency at each of several rates
     Curve(Box<sweep::CurveArgs>),
@@ -214,9 +214,9 @@ pub struct BenchArgs {
     /// TLS and SASL options for `--brokers`.
     #[command(flatten)]
     pub security: SecurityArgs,
-    /// Process ID of the broker, if it runs on this machine; adds its CPU and memory use to the report
-    #[arg(long, value_name = "PID", requires = "brokers")]
-    pub broker_pid: Option<u32>,
+    /// Process IDs of the brokers, if they run on this machine; adds their total CPU and memory use to the report
+    #[arg(long, value_name = "PID,…", value_delimiter = ',', requires = "brokers")]
+    pub broker_pid: Vec<u32>,
     /// Name to show for --brokers in the report [default: unknown]
     #[arg(long, value_name = "NAME", requires = "brokers")]
     pub broker_name: Option<String>,

@@ -1,5 +1,6 @@
 //! The broker under load.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
@@ -34,8 +35,8 @@ pub(super) enum Target {
     Own { name: String, nodes: Vec<Node> },
     /// The generator's ceiling.
     Null(NullBroker),
-    /// Somebody's; its process, if it runs here, its name, and whether it is said to flush before it acknowledges.
-    Foreign { pid: Option<u32>, name: Option<String>, flushes: bool },
+    /// `--brokers`, with `--broker-pid`, `--broker-name` and `--broker-flushes`.
+    Foreign { pids: BTreeSet<u32>, name: Option<String>, flushes: bool },
 }
 
 /// A broker of our own and its data.
@@ -91,8 +92,12 @@ impl Target {
     ) -> anyhow::Result<Target> {
         let ResolvedLoad { plan, nodes, .. } = settled;
         if !args.brokers.is_empty() {
-            let (pid, name) = (args.broker_pid, args.broker_name.clone());
-            return Ok(Target::Foreign { pid, name, flushes: args.broker_flushes });
+            if let Some(pid) = args.broker_pid.iter().find(|pid| !Path::new(&format!("/proc/{pid}")).exists())
+            {
+                bail!(UsageError::new(format!("--broker-pid {pid}: no such process on this machine")));
+            }
+            let (pids, name) = (args.broker_pid.iter().copied().collect(), args.broker_name.clone());
+            return Ok(Target::Foreign { pids, name, flushes: args.broker_flushes });
         }
         if args.null {
             let null =
@@ -164,7 +169,7 @@ impl Target {
     pub(super) fn pids(&self) -> Vec<u32> {
         match self {
             Target::Own { nodes, .. } => nodes.iter().map(|node| node.broker.pid()).collect(),
-            Target::Foreign { pid, .. } => pid.iter().copied().collect(),
+            Target::Foreign { pids, .. } => pids.iter().copied().collect(),
             Target::Null(_) => Vec::new(),
         }
     }
@@ -238,8 +243,9 @@ impl Target {
                 let name = identity::NULL_BROKER.to_string();
                 BrokerFacts { name, ..BrokerFacts::foreign(null.address()) }
             }
-            Target::Foreign { pid, name, .. } => {
-                BrokerFacts { pid: *pid, name: name.clone().unwrap_or(unknown.name), ..unknown }
+            Target::Foreign { pids, name, .. } => {
+                let pid = pids.first().copied().filter(|_| pids.len() == 1);
+                BrokerFacts { pid, name: name.clone().unwrap_or(unknown.name), ..unknown }
             }
         }
     }

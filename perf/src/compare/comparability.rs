@@ -120,7 +120,7 @@ pub(super) fn series_key(report: &RunReport) -> BTreeMap<String, String> {
 }
 
 /// The size of the generator and of the cluster, as far as the report has them.
-fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
+pub(super) fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
     let (local, remote) = (report.cluster.as_ref(), report.remote.as_ref());
     let brokers =
         remote.map(|cluster| cluster.brokers.len() as i64).or(local.map(|cluster| cluster.brokers.into()));

@@ -14,6 +14,7 @@
 //! | [`text`] | Renders a comparison for the terminal and as Markdown |
 //! | [`source`], [`import`] | The inputs of an overlay: runs, HdrHistogram logs and OMB results |
 //! | [`overlay`], [`overlay_text`] | Compares any number of inputs |
+//! | [`capacity`], [`capacity_text`] | Compares the results of `bench curve` and `bench search` |
 //! | [`trend`] | Marks regressions in runs over time |
 //! | [`writer`] | Plain text and Markdown for overlays and trends |
 //!
@@ -24,6 +25,8 @@
 //! - Every excluded run or pair is reported.
 //! - Resampling uses a fixed seed, so the same runs always give the same verdict.
 
+pub mod capacity;
+pub mod capacity_text;
 pub mod comparability;
 pub mod import;
 pub mod metric;

@@ -11,6 +11,7 @@ use super::page;
 use super::terminal::Screen;
 use crate::bench::describe::quoted;
 use crate::bench::quantity::Fraction;
+use crate::compare::capacity::{CapacityDocument, SweepInput};
 use crate::compare::import::{self, InputArgument, TimeUnit};
 use crate::compare::overlay::{OverlayDocument, SOURCES_MAX};
 use crate::compare::runs::RunSetError;
@@ -18,7 +19,7 @@ use crate::compare::source::Source;
 use crate::compare::trend::history::RunHistory;
 use crate::compare::trend::series::{TrendDocument, TrendOptions, TrendStatus};
 use crate::compare::writer::TextFormat;
-use crate::compare::{self, CompareError, CompareOptions, overlay_text, text, trend};
+use crate::compare::{self, CompareError, CompareOptions, capacity_text, overlay_text, text, trend};
 use crate::default_dirs;
 use crate::exit::{self, UsageError};
 
@@ -28,6 +29,7 @@ Name an input with NAME=PATH. Options for one log follow its path: FILE#tag=READ
 Two directories get a verdict: faster, slower or no change found. It needs five pairs of runs, in chronological order.
 A change is reported if its 95 % confidence interval excludes zero and it exceeds the machine's noise floor.
 More inputs, imported files or --overlay give an overlay, which never exits with 3 or 6.
+Results of `bench curve` and `bench search` give a capacity comparison, which never exits with 3, 6 or 10.
 
 Exit codes: 0 no regression · 3 runs not comparable · 5 a data check failed · 6 too few pairs · 10 regression";
 
@@ -38,10 +40,9 @@ Exit codes, for the latest run of each series: 0 no regression · 5 a data check
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct CompareArgs {
-    /// Baseline: a run directory, a directory of runs, an HdrHistogram log or an OpenMessaging Benchmark result
+    /// Baseline: a run directory, a directory of runs, a curve or search, an HdrHistogram log or an OpenMessaging Benchmark result
     a: PathBuf,
     /// Inputs to compare with the baseline
-    #[arg(required_unless_present = "overlay")]
     b: Vec<PathBuf>,
     /// Metric that determines the verdict; may be repeated [default: throughput and produce_p99]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
@@ -136,6 +137,12 @@ impl OutputArgs {
 }
 
 pub(super) fn run_compare(args: &CompareArgs) -> anyhow::Result<u8> {
+    if let Some(sweeps) = sweep_inputs(args) {
+        return show_capacity(args, &sweeps);
+    }
+    if args.b.is_empty() && !args.overlay {
+        return Err(UsageError::new("name a second input, or add --overlay to show only one").into());
+    }
     let sources = read_sources(args)?;
     let options = CompareOptions {
         metrics: args.metric.clone(),
@@ -168,6 +175,29 @@ pub(super) fn run_compare(args: &CompareArgs) -> anyhow::Result<u8> {
         TextFormat::Plain => text::terminal(&document, Screen::output()),
     })?;
     Ok(document.exit_code())
+}
+
+/// The inputs, if they call for a capacity comparison. `--metric` asks for a verdict, which only sets of runs get.
+fn sweep_inputs(args: &CompareArgs) -> Option<Vec<SweepInput>> {
+    let arguments = [&args.a].into_iter().chain(&args.b);
+    let sweeps: Vec<_> =
+        arguments.filter_map(|argument| import::sweep(&InputArgument::parse(argument).ok()?)).collect();
+    if sweeps.len() == 1 + args.b.len() && args.metric.is_empty() {
+        return Some(sweeps);
+    }
+    eprintln!(
+        "note    the rates of {} are pooled; for a capacity comparison, pass only curves and searches, and no --metric",
+        sweeps.first()?.dir.display()
+    );
+    None
+}
+
+fn show_capacity(args: &CompareArgs, sweeps: &[SweepInput]) -> anyhow::Result<u8> {
+    let document = CapacityDocument::read(sweeps, command_line(args)).map_err(UsageError::because)?;
+    args.output.write_page(|here| page::capacity(&document, here))?;
+    args.output.print(&document, |format| capacity_text::render(&document, format))?;
+    args.output.mention_page();
+    Ok(if document.data_check_failed() && !args.force { exit::DATA_CHECK } else { 0 })
 }
 
 fn show_overlay(args: &CompareArgs, sources: &[Source], document: &OverlayDocument) -> anyhow::Result<u8> {

@@ -38,6 +38,8 @@ pub mod run;
 pub mod sample;
 #[cfg(feature = "sample-reports")]
 pub mod sample_distributed;
+#[cfg(feature = "sample-reports")]
+pub mod sample_sweep;
 pub mod stages;
 pub mod suggestion;
 pub mod summary;

@@ -217,7 +217,7 @@ mod tests {
         let free = parsed(&Load { workload: "transactions".into(), core: None, flags: &[], ..load });
         assert_eq!(free.args.knobs.idempotence, None);
         assert_eq!((free.args.load_core, free.args.unpinned), (None, true));
-        assert_eq!(bench.args.broker_pid, Some(7));
+        assert_eq!(bench.args.broker_pid, [7]);
         assert_eq!(bench.args.knobs.duration, Some(DurationArg(Duration::from_millis(1500))));
         assert_eq!(bench.args.knobs.warmup_max, Some(DurationArg(Duration::from_secs(90))));
     }

@@ -1,4 +1,5 @@
 //! Tests of the report files that other programs read.
 
+mod capacity;
 mod distributed_report;
 mod report;

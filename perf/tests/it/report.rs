@@ -33,7 +33,7 @@ fn read(dir: &Path, name: &str) -> String {
 }
 
 /// Every `<data data-key="…" value="…">…</data>` of the page.
-fn figures(page: &str) -> Vec<(String, String, String)> {
+pub(crate) fn figures(page: &str) -> Vec<(String, String, String)> {
     let quoted = |text: &str, name: &str| {
         let (_, rest) = text.split_once(&format!("{name}=\"")).expect("the attribute is there");
         rest.split('"').next().expect("it is closed").to_string()
@@ -399,25 +399,4 @@ fn a_run_that_measured_nothing_still_leaves_a_report() {
     assert!(page.contains("No latency was recorded") && page.contains("the data was not verified"));
     assert!(!dir.path().join("end_to_end.hgrm").exists());
     assert!(summary::summary(&run.clone().concluded()).contains("not read back"));
-}
-
-#[test]
-fn figures_on_the_page_of_a_curve_equal_curve_json() {
-    let curve = sample::curve(&SAMPLE.document);
-    let dir = tempfile::tempdir().expect("temporary directory");
-    report::curve::write(dir.path(), &curve).expect("written");
-    assert_eq!(report::curve::read(dir.path()).expect("read back"), curve);
-    let document: Value = serde_json::from_str(&read(dir.path(), "curve.json")).expect("JSON");
-    let page = read(dir.path(), "index.html");
-    let figures = figures(&page);
-    for (key, value, _) in &figures {
-        let expected = document.pointer(&format!("/{}", key.replace('.', "/")));
-        assert_eq!(&expected.unwrap_or_else(|| panic!("{key}")).to_string(), value, "{key}");
-    }
-    let shown = |key: &str| figures.iter().any(|(found, ..)| found == key);
-    assert!(shown("found.records_per_s") && shown("max_records_per_s"));
-    assert!((0..curve.points.len()).all(|point| shown(&format!("points.{point}.response_us.p999"))));
-    assert_eq!(page.matches(">failed</span>").count(), 2);
-    assert!(page.contains("p99.9 ≤ 20ms") && page.contains("class=\"hollow s1\""));
-    assert!(!page.contains("http:") && !page.contains("https:") && !page.contains("<script"));
 }

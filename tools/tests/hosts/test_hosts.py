@@ -66,10 +66,10 @@ class HostsCase(unittest.TestCase):
         self.assertIn(process.returncode, codes, output)
         return output
 
-    def bench(self, *args, hosts="load-a,load-b", brokers=BOOTSTRAP):
+    def bench(self, *args, command=("bench",), hosts="load-a,load-b", brokers=BOOTSTRAP):
         target = ("--brokers", brokers, "--hosts", hosts, "--ssh-config", self.bed.root / "ssh_config")
         load = ("--workload=load.toml", "--topic", self.topic, "--replication-factor=3", "--unpinned")
-        return self.start("ringlog", "bench", *target, *load, "--out=out", "--report-interval=1s", *args)
+        return self.start("ringlog", *command, *target, *load, "--out=out", "--report-interval=1s", *args)
 
     def running_bench(self, *args, **target):
         """Returns once the coordinator's interim report shows the workers' progress."""
@@ -123,6 +123,24 @@ class Runs(HostsCase):
         self.assertIn("clock error", output)
         # Unlike glob, os.walk tolerates the brokers removing topic directories meanwhile.
         self.assertEqual([path for path, _, files in os.walk(self.bed.root) if "expanded" in files], [])
+        self.assertNotIn(self.topic, ringlog("topic", "list"))
+
+    def test_curve_and_search_on_one_capacity_page(self):
+        self.finish(self.bench("--rates=100,300", "--duration=1s", command=("bench", "curve")), 0)
+        (self.dir / "out").rename(self.dir / "curve")
+        # The added delay bounds the maximum rate, and makes the --slo impossible to meet.
+        slow = ("--rtt=50ms", "--depth=1", "--producers=2", "--batch-size=2KiB", "--duration=1s")
+        limits = ("--limit=p50=1h", "--slo=end_to_end_us.p50<1ms", "--steps=1")
+        self.assertIn("out/index.html", self.finish(self.bench(*slow, *limits, command=("bench", "search")), 6, 99))
+        compare = self.start("ringlog", "report", "compare", "curve", "out", "--json", "--html=capacity.html")
+        curve, search = json.loads(self.finish(compare, 0))["systems"]
+        self.assertEqual([point["records_per_s"] for point in curve["points"]], [100, 300])
+        self.assertAlmostEqual(search["points"][0]["records_per_s"], search["max_records_per_s"] / 2)
+        self.assertEqual(search["sustainable"]["records_per_s"], 0)
+        for run in ("curve/01", "curve/02", "out/01"):
+            report = json.loads((self.dir / run / "report.json").read_text())
+            self.assertEqual([worker["host"] for worker in report["generator"]["workers"]], list(HOSTS))
+            self.assertEqual(report["check"]["verdict"], "passed")
         self.assertNotIn(self.topic, ringlog("topic", "list"))
 
     def test_deleted_records_are_lost(self):

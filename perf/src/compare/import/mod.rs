@@ -14,6 +14,7 @@ use std::path::Path;
 
 use anyhow::{Context, ensure};
 
+use super::capacity::SweepInput;
 use super::runs;
 use super::source::Source;
 pub use argument::{InputArgument, TimeUnit};
@@ -41,6 +42,20 @@ pub fn read(input: &InputArgument, default_unit: Option<TimeUnit>) -> anyhow::Re
         hlog::parse(&text, input, default_unit)
     };
     sources.with_context(|| format!("cannot import {path}"))
+}
+
+/// `None` unless the input is the directory of a search or curve, or its `curve.json`.
+pub fn sweep(input: &InputArgument) -> Option<SweepInput> {
+    let modified = |name| input.path.join(name).metadata().and_then(|file| file.modified()).ok();
+    let dir = if input.path.ends_with("curve.json") {
+        input.path.parent()
+    } else {
+        // A directory that was reused for a single run holds both files.
+        (modified("curve.json") > modified("report.json")).then_some(input.path.as_path())
+    };
+    let dir = dir.filter(|_| !input.has_log_options())?;
+    let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
+    Some(SweepInput { dir: dir.to_path_buf(), name: input.name.clone() })
 }
 
 /// `None` for a file to import. A run's `report.json` stands for its directory.

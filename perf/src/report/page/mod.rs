@@ -7,6 +7,8 @@
 //! | `overlay`, `trend`, their `_chart` files, `listing` | The pages for any number of runs and for `report trend` |
 //! | `versus`, `versus_row` | The page for `bench versus` |
 //! | `load_curve` | The page for `bench search` and `bench curve` |
+//! | `capacity`, `rate_histograms`, `budget` | The page that compares searches and curves |
+//! | `rate_chart`, `rate_table` | Charts and tables by rate, shared by those two pages |
 //! | `ratios` | The ratio chart and table shared by the comparison and versus pages |
 //! | `shell` | The enclosing HTML document and its size limit |
 //! | `header`, `facts`, `cluster`, `remote`, `generator`, `groups`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | Page sections |
@@ -21,6 +23,8 @@
 
 mod axis;
 mod breakdown;
+mod budget;
+mod capacity;
 mod cluster;
 mod comparison;
 mod curve;
@@ -43,6 +47,9 @@ mod marks;
 mod overlay;
 mod overlay_chart;
 mod profile;
+mod rate_chart;
+mod rate_histograms;
+mod rate_table;
 mod ratios;
 mod remote;
 mod run;
@@ -67,6 +74,7 @@ use crate::compare::verdict::ComparisonDocument;
 use crate::report::Run;
 use crate::report::curve::CurveDocument;
 
+pub use capacity::page as capacity;
 pub use overlay::page as overlay;
 pub use shell::PAGE_BYTES_MAX;
 pub use trend::page as trend;

@@ -5,13 +5,18 @@ use std::fmt::Write;
 use super::html::escaped;
 use super::stacked::labelled;
 
-/// No page exceeds this, whatever it is made from.
+/// The size limit of a page, unless it states its own.
 pub const PAGE_BYTES_MAX: usize = 2_000_000;
 
 const STYLE: &str = include_str!("style.css");
 
 /// A page of these sections. The policy forbids every request: a page that is opened offline stays offline.
 pub(super) fn html(title: &str, sections: &[String]) -> String {
+    html_within(PAGE_BYTES_MAX, title, sections)
+}
+
+/// [`html`] with another size limit.
+pub(super) fn html_within(bytes_max: usize, title: &str, sections: &[String]) -> String {
     let mut out = String::with_capacity(256 << 10);
     let _ = write!(
         out,
@@ -24,6 +29,6 @@ pub(super) fn html(title: &str, sections: &[String]) -> String {
     );
     sections.iter().for_each(|section| out.push_str(&labelled(section)));
     out.push_str("</body>\n</html>\n");
-    assert!(out.len() <= PAGE_BYTES_MAX, "runs, intervals and rows are bounded, so is the page");
+    assert!(out.len() <= bytes_max, "runs, intervals and rows are bounded, so is the page");
     out
 }

@@ -1,0 +1,119 @@
+//! One system under several rates: `ringlog bench search` and `ringlog bench curve`.
+//!
+//! Each rate is a whole run with its own topics and subdirectory. [`crate::report::curve`] decides whether it passed.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `runner` | Runs the rates and saves the results |
+//! | `bisection` | Chooses the next rate of a search |
+//! | `text` | Terminal output |
+
+mod bisection;
+mod runner;
+mod text;
+
+use anyhow::bail;
+
+use super::BenchArgs;
+use super::limit::LatencyLimit;
+use super::quantity::Fraction;
+use crate::exit;
+use crate::report::curve::POINTS_MAX;
+use crate::report::quantile::{P99, PercentileSpec};
+use runner::{Rate, Sweep};
+
+/// The default of `--steps`.
+const STEPS: usize = 12;
+
+/// The percentile of a search that names no limit.
+const OMB_LIMIT: PercentileSpec = P99;
+
+/// `ringlog bench search`
+#[derive(clap::Args, Clone, Debug)]
+pub struct SearchArgs {
+    /// The load. Its rate options are ignored.
+    #[command(flatten)]
+    pub bench: BenchArgs,
+    /// Latency limit, from scheduled send to acknowledgement, at any percentile
+    #[arg(long, value_name = "PERCENTILE=TIME", default_value = "p99.9=10ms", help_heading = "Search")]
+    pub limit: LatencyLimit,
+    /// Stop when the highest passing rate and the lowest failing rate differ by at most this fraction
+    #[arg(long, value_name = "SHARE", default_value = "5%", help_heading = "Search")]
+    pub tolerance: Fraction,
+    /// Maximum number of rates to try
+    #[arg(long, value_name = "N", default_value_t = STEPS, help_heading = "Search")]
+    pub steps: usize,
+}
+
+/// `ringlog bench curve`
+#[derive(clap::Args, Clone, Debug)]
+pub struct CurveArgs {
+    /// The load. Its rate options are ignored.
+    #[command(flatten)]
+    pub bench: BenchArgs,
+    /// Rates to try, in records per second
+    #[arg(
+        long,
+        value_name = "N,…",
+        value_delimiter = ',',
+        conflicts_with = "shares",
+        help_heading = "Curve"
+    )]
+    pub rates: Vec<f64>,
+    /// Rates to try, as fractions of the maximum rate, which is measured first
+    #[arg(
+        long,
+        value_name = "SHARE,…",
+        value_delimiter = ',',
+        default_value = "10%,25%,50%,70%,80%,90%,95%",
+        help_heading = "Curve"
+    )]
+    pub shares: Vec<Fraction>,
+}
+
+/// Searches for the highest sustainable rate; returns the exit code.
+///
+/// # Errors
+/// Whatever kept a load from starting, or a report from being written.
+pub fn search(args: &SearchArgs) -> anyhow::Result<u8> {
+    if args.tolerance.0 <= 0.0 || !(1..=POINTS_MAX).contains(&args.steps) {
+        bail!(exit::UsageError::new(format!(
+            "--tolerance must be above 0 % and --steps between 1 and {POINTS_MAX}"
+        )));
+    }
+    let mut sweep = Sweep::open(&args.bench, Some(args.limit), Rate::OfMax(1.0))?;
+    let result = sweep.bisect(args.steps, args.tolerance.0);
+    sweep.close(result)
+}
+
+/// The search that `producerRate: 0` of an OMB workload asks for: any latency below a second will do.
+///
+/// # Errors
+/// As [`search`].
+pub fn search_for(args: &BenchArgs) -> anyhow::Result<u8> {
+    let limit = LatencyLimit { percentile: OMB_LIMIT.into(), us: 1e6 };
+    eprintln!(
+        "note    producerRate 0: searching for the highest rate with {limit}; use `ringlog bench search` \
+         to set another limit"
+    );
+    search(&SearchArgs { bench: args.clone(), limit, tolerance: Fraction(0.05), steps: STEPS })
+}
+
+/// Measures latency at each rate; returns the exit code.
+///
+/// # Errors
+/// Whatever kept a load from starting, or a report from being written.
+pub fn curve(args: &CurveArgs) -> anyhow::Result<u8> {
+    let asked = if args.rates.is_empty() { args.shares.len() } else { args.rates.len() };
+    if !(1..=POINTS_MAX).contains(&asked) {
+        bail!(exit::UsageError::new(format!("a curve needs between 1 and {POINTS_MAX} rates")));
+    }
+    let largest = args.rates.iter().copied().reduce(f64::max).map_or(Rate::OfMax(1.0), Rate::Records);
+    let mut sweep = Sweep::open(&args.bench, None, largest)?;
+    let result = if args.rates.is_empty() {
+        sweep.walk(args.shares.iter().map(|share| Rate::OfMax(share.0)))
+    } else {
+        sweep.walk(args.rates.iter().copied().map(Rate::Records))
+    };
+    sweep.close(result)
+}

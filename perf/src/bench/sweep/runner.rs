@@ -1,0 +1,233 @@
+//! Runs the rates of a sweep and saves the results.
+
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+
+use super::{bisection, text};
+use crate::bench::limit::LatencyLimit;
+use crate::bench::load_options::LoadOptions;
+use crate::bench::quantity::{DurationArg, Fraction};
+use crate::bench::run::exit_code;
+use crate::bench::session::BenchSession;
+use crate::bench::{BenchArgs, describe};
+use crate::exit;
+use crate::load::CALIBRATION;
+use crate::load::clock::wall_ms;
+use crate::load::plan::Pace;
+use crate::report::curve::{self, CurveDocument, CurveLimit, CurvePoint, LimitingFactor};
+use crate::report::terminal;
+use crate::report::validity::{self, InvalidRunAdvice};
+
+/// The default duration and warm-up of a rate. They are shorter than a single run's, because there are many rates.
+const POINT_WINDOW: Duration = Duration::from_secs(10);
+const POINT_WARM_UP: Duration = Duration::from_secs(3);
+
+/// A search starts at no more than this multiple of what queue workers can process. A run lasts until its backlog is consumed,
+/// which could take hours at half of the producers' maximum.
+const QUEUE_OVERLOAD_MAX: f64 = 3.0;
+
+/// The rate of one run.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Rate {
+    Records(f64),
+    OfMax(f64),
+}
+
+const CLOSED_LOOP: Rate = Rate::Records(0.0);
+
+pub(super) struct Sweep {
+    session: BenchSession,
+    knobs: LoadOptions,
+    json: bool,
+    distributed: bool,
+    limit: Option<CurveLimit>,
+    /// The records per second that the workers of a share group can process.
+    queue_capacity: Option<f64>,
+    /// `None` until the first run has described the system.
+    document: Option<CurveDocument>,
+    max_records_per_s: Option<f64>,
+    /// From the last invalid run.
+    advice: Option<InvalidRunAdvice>,
+    interrupted: bool,
+    started_unix_ms: u64,
+}
+
+impl Sweep {
+    /// Validates the load at its `largest` rate and starts local brokers. A sweep with a `limit` is a search.
+    pub(super) fn open(
+        args: &BenchArgs,
+        limit: Option<LatencyLimit>,
+        largest: Rate,
+    ) -> anyhow::Result<Sweep> {
+        let mut session = BenchSession::open(args)?;
+        let mut knobs = args.knobs.clone();
+        session.default_times(&mut knobs, POINT_WINDOW, POINT_WARM_UP);
+        let distributed = !args.distributed.hosts.is_empty();
+        let largest = if distributed && matches!(largest, Rate::OfMax(_)) { CLOSED_LOOP } else { largest };
+        let largest = session.settle(&at(&knobs, largest), None)?;
+        if !largest.plan.mode.produces() {
+            bail!(exit::UsageError::new(
+                "search and curve vary the produce rate; use --mode both or produce"
+            ));
+        }
+        if largest.kill_one {
+            bail!(exit::UsageError::new(
+                "--kill-one applies to a single run, because later runs would have fewer brokers; drop it"
+            ));
+        }
+        session.start(&largest)?;
+        session.header(&largest);
+        let plan = &largest.plan;
+        let processing_time = plan.queue.map(|queue| queue.processing_time).filter(|time| !time.is_zero());
+        Ok(Sweep {
+            queue_capacity: processing_time.map(|time| plan.consumers as f64 / time.as_secs_f64()),
+            session,
+            knobs,
+            json: args.json,
+            distributed,
+            limit: limit.map(LatencyLimit::facts),
+            document: None,
+            max_records_per_s: None,
+            advice: None,
+            interrupted: false,
+            started_unix_ms: u64::try_from(wall_ms()).unwrap_or(0),
+        })
+    }
+
+    /// Runs the rates of a curve.
+    pub(super) fn walk(&mut self, rates: impl Iterator<Item = Rate>) -> anyhow::Result<()> {
+        for rate in rates {
+            self.run(rate)?;
+            if self.interrupted {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the rates of a search.
+    pub(super) fn bisect(&mut self, steps: usize, tolerance: f64) -> anyhow::Result<()> {
+        let first = match self.queue_capacity {
+            Some(capacity) => Rate::Records((self.maximum()? / 2.0).min(QUEUE_OVERLOAD_MAX * capacity)),
+            None => Rate::OfMax(0.5),
+        };
+        self.run(first)?;
+        while !self.interrupted && self.points().len() < steps {
+            let max = self.maximum()?;
+            let Some(next) = bisection::next_rate(self.points(), max, tolerance) else { break };
+            self.run(Rate::Records(next))?;
+        }
+        Ok(())
+    }
+
+    fn points(&self) -> &[CurvePoint] {
+        self.document.as_ref().map_or(&[], |document| &document.points)
+    }
+
+    /// The producers' maximum rate. Unless a run has already determined it, a separate closed-loop run measures it.
+    fn maximum(&mut self) -> anyhow::Result<f64> {
+        if let Some(maximum) = self.max_records_per_s {
+            return Ok(maximum);
+        }
+        // Slow workers would take far too long to consume a closed loop's records.
+        let processing_time = self.queue_capacity.map(|_| DurationArg(Duration::ZERO));
+        let knobs = LoadOptions {
+            processing_time,
+            duration: Some(DurationArg(CALIBRATION)),
+            ..at(&self.knobs, CLOSED_LOOP)
+        };
+        let settled = self.session.settle(&knobs, Some(0))?;
+        let (run, outcome) = self.session.measure(&knobs, settled, Some("maximum"))?;
+        let (code, maximum) = (exit_code(&run.document, &outcome), run.document.throughput.records_per_s);
+        if let Some(failure) = outcome.failure {
+            return Err(failure.into());
+        }
+        if !matches!(code, 0 | exit::INVALID | exit::SLO) || maximum == 0.0 {
+            let message = format!(
+                "cannot measure the maximum rate; see {}",
+                self.session.out().join("maximum").display()
+            );
+            bail!(exit::RunFailed { message, code: code.max(exit::FAILED) });
+        }
+        Ok(*self.max_records_per_s.insert(maximum))
+    }
+
+    /// Runs one rate and saves the sweep as partial, so that a killed process leaves its results.
+    fn run(&mut self, rate: Rate) -> anyhow::Result<()> {
+        let rate = match rate {
+            // Workers on several hosts cannot calibrate within a run.
+            Rate::OfMax(share) if self.distributed || self.max_records_per_s.is_some() => {
+                Rate::Records(share * self.maximum()?)
+            }
+            rate => rate,
+        };
+        let index = self.points().len();
+        let knobs = at(&self.knobs, rate);
+        let settled = self.session.settle(&knobs, Some(index + 1))?;
+        let name = format!("{:02}", index + 1);
+        let (run, outcome) = self.session.measure(&knobs, settled, Some(&name))?;
+        self.max_records_per_s = self.max_records_per_s.or(outcome.max_records_per_s);
+        self.interrupted |= outcome.interrupted;
+        self.advice = validity::rest(&run.document).or(self.advice.take());
+        let planned = match outcome.pace {
+            Pace::Open { records_per_s, .. } => records_per_s,
+            Pace::Closed | Pace::OfMax { .. } => 0.0,
+        };
+        let refused = !outcome.errors.is_empty() || outcome.unanswered > 0;
+        let mut point = curve::assess(&run, &name, planned, self.limit.as_ref(), refused);
+        // The schema marks an interrupted run by the absence of a limiting factor.
+        point.stopped_by.take_if(|factor| outcome.interrupted && *factor == LimitingFactor::Incomplete);
+        let document = self.document.get_or_insert_with(|| CurveDocument {
+            run_id: self.session.run_id().to_string(),
+            started_unix_ms: self.started_unix_ms,
+            command_line: describe::as_typed(),
+            max_records_per_s: self.max_records_per_s,
+            partial: true,
+            ..CurveDocument::new(&run.document, self.limit.clone())
+        });
+        document.points.push(point);
+        document.conclude();
+        terminal::note(&text::line(document, index));
+        save(&self.session, document)?;
+        outcome.failure.map_or(Ok(()), |failure| Err(failure.into()))
+    }
+
+    /// Stops local brokers and reports the results, even if a run failed. Returns the exit code.
+    pub(super) fn close(mut self, result: anyhow::Result<()>) -> anyhow::Result<u8> {
+        let stopped = self.session.stop().context("cleanup failed after the last run");
+        let Some(mut document) = self.document else { return result.and(stopped).map(|()| 0) };
+        document.partial = self.interrupted || result.is_err();
+        save(&self.session, &document)?;
+        if self.json {
+            println!("{}", serde_json::to_string_pretty(&document)?);
+        } else {
+            terminal::print(&text::summary(&document));
+            if let Some(advice) = self.advice.filter(|_| curve::is_futile(&document.points)) {
+                terminal::print(&validity::next_text(&advice.next));
+            }
+            println!("report  {}", self.session.out().join("index.html").display());
+        }
+        match result.and(stopped) {
+            // As in a single run, a failed data check takes precedence.
+            Err(error) if document.data_check_failed() => eprintln!("ringlog: {}", exit::sentence(&error)),
+            result => result?,
+        }
+        Ok(document.exit_code())
+    }
+}
+
+fn save(session: &BenchSession, document: &CurveDocument) -> anyhow::Result<()> {
+    let out = session.out();
+    curve::write(out, document).with_context(|| format!("cannot write curve.json to {}", out.display()))
+}
+
+/// The options with this rate and no other.
+fn at(knobs: &LoadOptions, rate: Rate) -> LoadOptions {
+    let mut knobs = knobs.clone().unpaced();
+    match rate {
+        Rate::Records(records_per_s) => knobs.rate = Some(records_per_s),
+        Rate::OfMax(share) => knobs.rate_of_max = Some(Fraction(share)),
+    }
+    knobs
+}

@@ -1,0 +1,60 @@
+//! A capacity comparison as text.
+
+use super::capacity::{CapacityDocument, SystemCapacity};
+use super::writer::TextFormat;
+use crate::report::curve::{CurvePoint, PointLatency, RateStatus, rate_text};
+use crate::report::percentile::Percentile;
+use crate::report::units;
+
+/// The systems, every tested rate, the highest sustainable rates and the notes.
+pub fn render(document: &CapacityDocument, format: TextFormat) -> String {
+    let percentile = document.main_percentile();
+    let [produce, end_to_end] = PointLatency::ALL.map(|latency| format!("{} {percentile}", latency.word()));
+    let headings = ["", "result", "records/s", "MB/s", &produce, &end_to_end, "CPU s/GB"];
+    let name = |system: &SystemCapacity| format!("{} {}", system.id, system.name);
+    let systems = || document.systems.iter();
+
+    let mut out = format.heading("Compared systems");
+    let setups =
+        systems().map(|system| format!("{}: {} · {}", name(system), system.target, system.durability()));
+    out += &format.notes(&setups.collect::<Vec<_>>());
+
+    let mut points: Vec<_> =
+        systems().flat_map(|system| system.sweep.points.iter().map(move |point| (system, point))).collect();
+    points.sort_by(|(_, a), (_, b)| a.records_per_s.total_cmp(&b.records_per_s));
+    let rows = points
+        .into_iter()
+        .map(|(system, point)| row(name(system), point.status().word(), Some(point), percentile));
+    out += &format.heading("Tested rates");
+    out += &format.table(&headings, 2, rows);
+
+    let rows = systems().map(|system| {
+        let result = match system.sweep.status() {
+            _ if system.sweep.data_check_failed() => "DATA CHECK FAILED",
+            RateStatus::Passed if system.sweep.is_lower_bound() => "at least",
+            RateStatus::Passed => "sustains",
+            RateStatus::Failed => "none",
+            RateStatus::NotAssessed => "not assessed",
+        };
+        row(name(system), result, system.sweep.highest_sustainable(), percentile)
+    });
+    out += &format.heading("Highest sustainable rate");
+    out += &format.table(&headings, 2, rows);
+    let reasons = systems().map(|system| format!("{}: {}.", system.id, system.sweep.next_rate_verdict()));
+    out + &format.notes(&reasons.chain(document.notes()).collect::<Vec<_>>())
+}
+
+fn row(name: String, result: &str, point: Option<&CurvePoint>, percentile: Percentile) -> Vec<String> {
+    let time = |latency| Some(units::with_unit(point?.latency_us(latency, percentile)?, "us"));
+    let figures = [
+        point.map(|point| rate_text(point.records_per_s)),
+        point.map(|point| units::significant(point.mb_per_s)),
+        time(PointLatency::Response),
+        time(PointLatency::EndToEnd),
+        point.and_then(|point| point.cpu_seconds_per_gb).map(units::significant),
+    ];
+    [name, result.to_string()]
+        .into_iter()
+        .chain(figures.map(|cell| cell.unwrap_or_else(|| "–".to_string())))
+        .collect()
+}

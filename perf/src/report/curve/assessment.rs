@@ -1,0 +1,134 @@
+//! Decides whether a run's rate is sustainable: producers reach it, consumers keep up and every limit holds.
+
+use super::consumers::ConsumerProgress;
+use super::document::{CurveLimit, limited_percentiles};
+use super::point::{CurvePoint, LimitingFactor, rate_text};
+use crate::report::data::{CheckVerdict, Interval, latency_histogram};
+use crate::report::json::RunReport;
+use crate::report::percentile::Percentile;
+use crate::report::{Run, units, validity};
+
+/// Why a rate does not pass, with the measured values as text.
+type Objection = (LimitingFactor, String);
+
+/// The point for the run in subdirectory `name`. `refused` says whether requests were rejected or received no response.
+pub fn assess(run: &Run, name: &str, planned: f64, limit: Option<&CurveLimit>, refused: bool) -> CurvePoint {
+    let report = &run.document;
+    let consumers = ConsumerProgress::of(report);
+    let (stopped_by, reason) = objection(run, consumers, limit, refused).unzip();
+    let (cpu_seconds, gb) = (report.broker_cpu_seconds(), report.throughput.bytes as f64 / 1e9);
+    let mut point = CurvePoint {
+        records_per_s: planned,
+        achieved_records_per_s: report.throughput.records_per_s,
+        mb_per_s: report.throughput.mb_per_s,
+        achieved_share: report.validity.achieved_share,
+        late_share: report.validity.late_share,
+        held: stopped_by.is_none(),
+        stopped_by,
+        reason,
+        response_us: report.produce.response_us,
+        end_to_end_us: report.end_to_end_us,
+        consumers,
+        slo: report.slo.clone(),
+        cpu_seconds,
+        cpu_seconds_per_gb: cpu_seconds.filter(|_| gb > 0.0).map(|seconds| seconds / gb),
+        run: name.to_string(),
+        ..CurvePoint::default()
+    };
+    point.add_percentiles(&limited_percentiles(limit, &report.slo), &run.latency);
+    point
+}
+
+fn objection(
+    run: &Run,
+    consumers: Option<ConsumerProgress>,
+    limit: Option<&CurveLimit>,
+    refused: bool,
+) -> Option<Objection> {
+    use LimitingFactor::{
+        Consumers, Data, Generator, Host, Incomplete, Latency, Rate, Refused, Samples, Slo,
+    };
+    let report = &run.document;
+    if report.check.verdict == CheckVerdict::Failed {
+        return Some((Data, Data.words().to_string()));
+    }
+    if let Some(reason) = report.partial_reason() {
+        return Some((Incomplete, reason));
+    }
+    if refused {
+        return Some((Refused, Refused.words().to_string()));
+    }
+    // A growing queue also breaks the limits, so it is named first.
+    let found =
+        [missed_rate(report), lagging(report, consumers), limit.and_then(|limit| exceeded(run, limit))];
+    let found =
+        found.into_iter().flatten().chain(violated_slos(report)).min_by_key(|(factor, _)| *factor == Samples);
+    let (late, steal) = (report.validity.late_share, report.validity.steal_share.unwrap_or(0.0));
+    let Some((factor, text)) = found else {
+        // Latency counts from the schedule, so late sends and steal time can only make results worse. A rate that passes
+        // despite them is sustainable.
+        let excused = usize::from(validity::is_late(late)) + usize::from(validity::is_taken(steal));
+        return (report.validity.reasons.len() > excused)
+            .then(|| (Incomplete, report.validity.reasons.join("; ")));
+    };
+    Some(match factor {
+        Rate | Consumers if report.generator.bottleneck => {
+            (Generator, format!("{text}, but the load generator was saturated"))
+        }
+        // Late sends do not make consumers fall behind.
+        Rate | Latency | Slo if validity::is_late(late) => (
+            Generator,
+            format!("{text}, but the load generator was late for {} of sends", units::percent(late)),
+        ),
+        Rate | Consumers | Latency | Slo if validity::is_taken(steal) => {
+            (Host, format!("{text}, but CPU steal time was {}", units::percent(steal)))
+        }
+        _ => (factor, text),
+    })
+}
+
+fn missed_rate(report: &RunReport) -> Option<Objection> {
+    let share = report.validity.achieved_share;
+    let text = format!("producers reached {} of the rate", units::percent(share));
+    (share < 1.0 && !validity::kept_up(share)).then_some((LimitingFactor::Rate, text))
+}
+
+fn lagging(report: &RunReport, consumers: Option<ConsumerProgress>) -> Option<Objection> {
+    let consumed = rate_text(consumers.filter(|consumers| !consumers.kept_up)?.records_per_s);
+    let produced = rate_text(report.throughput.records_per_s);
+    Some((LimitingFactor::Consumers, format!("consumers fell behind, at {consumed} of {produced} records/s")))
+}
+
+/// Checking each half rules out steadily growing latency.
+fn exceeded(run: &Run, limit: &CurveLimit) -> Option<Objection> {
+    let (first, second) = run.intervals.split_at(run.intervals.len() / 2);
+    let parts = [(&run.intervals[..], ""), (first, " in the first half"), (second, " in the second half")];
+    parts.into_iter().find_map(|(intervals, part)| {
+        let percentile = limit.percentile.parse().ok();
+        let Some(us) = percentile.and_then(|percentile| response_us(intervals, percentile)) else {
+            let text = format!("too few samples{part} for {}; raise --duration", limit.label);
+            return Some((LimitingFactor::Samples, text));
+        };
+        let text = format!("{} was missed with {}{part}", limit.label, units::with_unit(us, "us"));
+        (us > limit.us).then_some((LimitingFactor::Latency, text))
+    })
+}
+
+fn response_us(intervals: &[Interval], percentile: Percentile) -> Option<f64> {
+    let mut sum = latency_histogram();
+    for histogram in intervals.iter().filter_map(|interval| interval.latency.produce_response.as_ref()) {
+        sum.add(histogram).ok()?;
+    }
+    percentile.us(&sum)
+}
+
+fn violated_slos(report: &RunReport) -> impl Iterator<Item = Objection> {
+    report.slo.iter().filter(|slo| !slo.held).map(|slo| {
+        let Some(value) = slo.value else {
+            return (LimitingFactor::Samples, format!("{} was not measured or has too few samples", slo.key));
+        };
+        let unit = if slo.key.contains("_us.") && !slo.key.ends_with(".count") { "us" } else { "" };
+        let value = units::with_unit(value, unit);
+        (LimitingFactor::Slo, format!("{} {} was missed with {}", slo.key, slo.limit, value.trim_end()))
+    })
+}

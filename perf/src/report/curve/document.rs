@@ -1,0 +1,298 @@
+//! `curve.json`, and what follows from its points.
+
+use serde::{Deserialize, Serialize};
+
+use super::point::{CurvePoint, LimitingFactor, PointLatency, RateStatus, rate_text};
+use crate::bench::quantity::DurationArg;
+use crate::exit;
+use crate::report::data::{BrokerFacts, MachineFingerprint, SloResult};
+use crate::report::json::{Durability, RunReport};
+use crate::report::percentile::Percentile;
+use crate::report::quantile::{LADDER, P50, P99};
+use crate::report::{units, validity};
+
+/// The version of `curve.json`. It rises when a key changes its meaning or goes away.
+pub const CURVE_SCHEMA_VERSION: u32 = 1;
+
+/// The most rates of one sweep.
+pub const POINTS_MAX: usize = 64;
+
+/// The percentiles of further limits are checked but not plotted.
+const LIMITED_PERCENTILES_MAX: usize = 4;
+
+/// The command that ran.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CurveKind {
+    /// The highest rate that keeps a limit.
+    Search,
+    /// Latency at given rates.
+    Curve,
+}
+
+/// The whole document.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct CurveDocument {
+    /// [`CURVE_SCHEMA_VERSION`] of the writer.
+    pub schema_version: u32,
+    /// What was asked.
+    pub kind: CurveKind,
+    /// Names the folder; its points are `RUN_ID-NN`.
+    pub run_id: String,
+    /// Version of the tool.
+    pub tool_version: String,
+    /// Name of the workload.
+    pub workload: String,
+    /// When it began, milliseconds since the epoch.
+    pub started_unix_ms: u64,
+    /// The command that repeats it.
+    pub command_line: String,
+    /// What an acknowledgement meant.
+    pub durability: Durability,
+    /// The broker under load.
+    pub broker: BrokerFacts,
+    /// Where it ran.
+    pub machine: MachineFingerprint,
+    /// What a closed loop of the same shape reached first, records per second; `None` if nobody asked.
+    pub max_records_per_s: Option<f64>,
+    /// The limit of a search.
+    pub limit: Option<CurveLimit>,
+    /// For a search, a copy of `sustainable`.
+    pub found: Option<SearchResult>,
+    /// The highest sustainable rate.
+    #[serde(default)]
+    pub sustainable: SearchResult,
+    /// False if the release that saved it ignored consumers and `--slo`.
+    #[serde(default)]
+    pub consumers_assessed: bool,
+    /// Whether it ended before its last rate.
+    pub partial: bool,
+    /// Every rate that was tried, in the order of trying.
+    pub points: Vec<CurvePoint>,
+}
+
+/// A latency that must not be exceeded.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct CurveLimit {
+    /// The percentile's key, such as `p999`.
+    pub percentile: String,
+    /// As printed: `p99.9 ≤ 5ms`.
+    pub label: String,
+    /// The most that it may be, microseconds.
+    pub us: f64,
+}
+
+/// The highest sustainable rate of a sweep.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct SearchResult {
+    /// The highest planned rate that passed; 0 if none did.
+    pub records_per_s: f64,
+    /// Its acknowledged megabytes (10^6) of keys and values per second.
+    pub mb_per_s: f64,
+    /// The next higher rate that was tested.
+    pub next_records_per_s: Option<f64>,
+    /// Why that rate did not pass.
+    pub stopped_by: Option<LimitingFactor>,
+    /// The result as printed.
+    pub sentence: String,
+}
+
+impl CurveDocument {
+    /// A sweep without points, on the system and with the workload of `run`.
+    pub fn new(run: &RunReport, limit: Option<CurveLimit>) -> Self {
+        Self {
+            schema_version: CURVE_SCHEMA_VERSION,
+            kind: if limit.is_some() { CurveKind::Search } else { CurveKind::Curve },
+            run_id: run.run_id.clone(),
+            tool_version: run.tool_version.clone(),
+            workload: run.workload.clone(),
+            started_unix_ms: run.started_unix_ms,
+            command_line: run.command_line.clone(),
+            durability: run.durability.clone(),
+            broker: run.broker.clone(),
+            machine: run.machine.clone(),
+            max_records_per_s: None,
+            limit,
+            found: None,
+            sustainable: SearchResult::default(),
+            consumers_assessed: true,
+            partial: false,
+            points: Vec::new(),
+        }
+    }
+
+    /// Derives the result from the points.
+    pub fn conclude(&mut self) {
+        let (best, next) = bracket(&self.points);
+        let limits = self.limits().join(" and ");
+        let meets = if limits.is_empty() { limits } else { format!("meets {limits} and ") };
+        let start = match best {
+            Some(best) => format!(
+                "{} records/s ({} MB/s) {meets}is sustainable",
+                rate_text(best.records_per_s),
+                units::significant(best.mb_per_s)
+            ),
+            None if self.status() == RateStatus::Failed => format!("no tested rate {meets}is sustainable"),
+            None => "no rate could be assessed".to_string(),
+        };
+        let is_search = self.kind == CurveKind::Search;
+        let early = if is_search && is_futile(&self.points) {
+            "; the search ended early because the same interference would affect other rates"
+        } else {
+            ""
+        };
+        self.sustainable = SearchResult {
+            records_per_s: best.map_or(0.0, |point| point.records_per_s),
+            mb_per_s: best.map_or(0.0, |point| point.mb_per_s),
+            next_records_per_s: next.map(|point| point.records_per_s),
+            stopped_by: next.and_then(|point| point.stopped_by),
+            sentence: format!("{start}; {}{early}", self.next_rate_verdict()),
+        };
+        self.found = is_search.then(|| self.sustainable.clone());
+    }
+
+    /// The highest rate that passed.
+    pub fn highest_sustainable(&self) -> Option<&CurvePoint> {
+        bracket(&self.points).0
+    }
+
+    /// Whether the system may sustain much more than its highest sustainable rate, because the next rate did not fail.
+    pub fn is_lower_bound(&self) -> bool {
+        bracket(&self.points).1.is_none_or(|next| next.status() != RateStatus::Failed)
+    }
+
+    /// What happened above the highest sustainable rate.
+    pub fn next_rate_verdict(&self) -> String {
+        match bracket(&self.points).1 {
+            Some(next) => format!("{} records/s {}", rate_text(next.records_per_s), next.verdict()),
+            None => "no higher rate was tested".to_string(),
+        }
+    }
+
+    /// Whether the sweep found a sustainable rate. A failed data check at any rate fails it.
+    pub fn status(&self) -> RateStatus {
+        if self.highest_sustainable().is_some() && !self.data_check_failed() {
+            RateStatus::Passed
+        } else if self.points.iter().any(|point| point.status() == RateStatus::Failed) {
+            RateStatus::Failed
+        } else {
+            RateStatus::NotAssessed
+        }
+    }
+
+    /// Whether any run lost, duplicated or corrupted records.
+    pub fn data_check_failed(&self) -> bool {
+        self.points.iter().any(|point| point.stopped_by == Some(LimitingFactor::Data))
+    }
+
+    /// The exit code of a sweep that ended without an error. A curve without limits only measures.
+    pub fn exit_code(&self) -> u8 {
+        match self.status() {
+            _ if self.data_check_failed() => exit::DATA_CHECK,
+            _ if self.partial => exit::INTERRUPTED,
+            _ if self.limits().is_empty() => 0,
+            RateStatus::Passed => 0,
+            RateStatus::Failed => exit::SLO,
+            RateStatus::NotAssessed => exit::INVALID,
+        }
+    }
+
+    /// Reasons to distrust the result.
+    pub fn notes(&self) -> Vec<String> {
+        let failed_below = |point: &CurvePoint| {
+            point.status() == RateStatus::Failed && point.records_per_s <= self.sustainable.records_per_s
+        };
+        let notes = [
+            (self.data_check_failed(), "a data check failed"),
+            (self.partial, "the benchmark ended before its last rate"),
+            (
+                self.points.iter().any(failed_below),
+                "a rate below the highest sustainable rate failed; repeat it with a longer --warmup and --duration",
+            ),
+            (
+                self.points.iter().any(|point| point.held && validity::is_late(point.late_share)),
+                "the load generator was late at rates that passed, so their latencies are upper bounds",
+            ),
+            (
+                !self.consumers_assessed,
+                "saved by a release that ignored consumers and --slo, so its rates were assessed again from their reports",
+            ),
+        ];
+        notes.iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_string()).collect()
+    }
+
+    /// The points with their indexes, by ascending rate.
+    pub fn by_rate(&self) -> Vec<(usize, &CurvePoint)> {
+        let mut points: Vec<_> = self.points.iter().enumerate().collect();
+        points.sort_by(|(_, a), (_, b)| a.records_per_s.total_cmp(&b.records_per_s));
+        points
+    }
+
+    fn slos(&self) -> &[SloResult] {
+        self.points.iter().map(|point| &point.slo[..]).find(|slos| !slos.is_empty()).unwrap_or_default()
+    }
+
+    /// `--limit` and every `--slo`, as printed.
+    pub fn limits(&self) -> Vec<String> {
+        let slos = self.slos().iter().map(|slo| format!("{} {}", slo.key, slo.limit));
+        self.limit.iter().map(|limit| limit.label.clone()).chain(slos).collect()
+    }
+
+    /// The limits on latency percentiles, in microseconds.
+    pub fn latency_limits(&self) -> Vec<(PointLatency, Percentile, f64)> {
+        latency_limits(self.limit.as_ref(), self.slos())
+    }
+
+    /// The percentile that summarizes these sweeps: that of the first limit, or else the highest up to p99 for which most
+    /// rates have enough samples.
+    pub fn main_percentile(sweeps: &[&Self]) -> Percentile {
+        let points = || sweeps.iter().flat_map(|sweep| &sweep.points);
+        let limited =
+            sweeps.iter().flat_map(|sweep| sweep.latency_limits()).map(|(_, percentile, _)| percentile);
+        let known = |percentile| {
+            points().filter_map(|point| point.latency_us(PointLatency::Response, percentile)).count()
+        };
+        let usual = LADDER
+            .into_iter()
+            .rev()
+            .map(Percentile::from)
+            .filter(|usual| *usual <= P99.into() && 2 * known(*usual) > points().count());
+        limited.chain(usual).find(|percentile| known(*percentile) > 0).unwrap_or(P50.into())
+    }
+}
+
+fn latency_limits(limit: Option<&CurveLimit>, slos: &[SloResult]) -> Vec<(PointLatency, Percentile, f64)> {
+    let of_slo = |slo: &SloResult| {
+        let (latency, percentile) = match slo.key.split_once("_us.")? {
+            ("produce.response", percentile) => (PointLatency::Response, percentile),
+            ("end_to_end", percentile) => (PointLatency::EndToEnd, percentile),
+            _ => return None,
+        };
+        let time: DurationArg = slo.limit.strip_prefix('<')?.trim_start_matches('=').trim().parse().ok()?;
+        Some((latency, percentile.parse().ok()?, time.0.as_secs_f64() * 1e6))
+    };
+    let of_search =
+        limit.and_then(|limit| Some((PointLatency::Response, limit.percentile.parse().ok()?, limit.us)));
+    of_search.into_iter().chain(slos.iter().filter_map(of_slo)).take(LIMITED_PERCENTILES_MAX).collect()
+}
+
+/// The latency percentiles that these limits name.
+pub(super) fn limited_percentiles(limit: Option<&CurveLimit>, slos: &[SloResult]) -> Vec<Percentile> {
+    latency_limits(limit, slos).into_iter().map(|(_, percentile, _)| percentile).collect()
+}
+
+/// The highest rate that passed, and the next higher rate that was tested.
+pub fn bracket(points: &[CurvePoint]) -> (Option<&CurvePoint>, Option<&CurvePoint>) {
+    let by_rate = |a: &&CurvePoint, b: &&CurvePoint| a.records_per_s.total_cmp(&b.records_per_s);
+    let above = |rate: f64| points.iter().filter(move |point| point.records_per_s > rate);
+    let best = above(0.0).filter(|point| point.held).max_by(by_rate);
+    (best, above(best.map_or(0.0, |best| best.records_per_s)).min_by(by_rate))
+}
+
+/// Whether the host or the load generator spoiled every rate, so that further rates would be spoiled too.
+pub fn is_futile(points: &[CurvePoint]) -> bool {
+    let disturbed = |point: &CurvePoint| {
+        matches!(point.stopped_by, Some(LimitingFactor::Host | LimitingFactor::Generator))
+    };
+    points.len() >= 2 && points.iter().all(disturbed)
+}

@@ -1,0 +1,211 @@
+//! One tested rate of a sweep.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::consumers::ConsumerProgress;
+use crate::report::data::{LatencySet, SloResult};
+use crate::report::json::Percentiles;
+use crate::report::percentile::Percentile;
+use crate::report::quantile::LADDER;
+use crate::report::units;
+
+/// One tested rate.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct CurvePoint {
+    /// Planned records per second; 0 for a closed loop.
+    pub records_per_s: f64,
+    /// Acknowledged records per second.
+    pub achieved_records_per_s: f64,
+    /// Acknowledged megabytes (10^6) of keys and values per second.
+    pub mb_per_s: f64,
+    /// Acknowledged over planned, 0 to 1.
+    pub achieved_share: f64,
+    /// Share of late sends, 0 to 1.
+    pub late_share: f64,
+    /// Whether the rate is sustainable.
+    pub held: bool,
+    /// Why it is not; `None` if it is, or if the run was interrupted.
+    pub stopped_by: Option<LimitingFactor>,
+    /// The same as text, with the measured values.
+    #[serde(default)]
+    pub reason: Option<String>,
+    /// Scheduled send to acknowledgement.
+    pub response_us: Option<Percentiles>,
+    /// Scheduled send to the consumer.
+    pub end_to_end_us: Option<Percentiles>,
+    /// Percentiles that a limit names and `response_us` lacks.
+    #[serde(default)]
+    pub other_response_us: BTreeMap<String, f64>,
+    /// The same for `end_to_end_us`.
+    #[serde(default)]
+    pub other_end_to_end_us: BTreeMap<String, f64>,
+    /// `None` without consumers.
+    #[serde(default)]
+    pub consumers: Option<ConsumerProgress>,
+    /// The result of each `--slo`.
+    #[serde(default)]
+    pub slo: Vec<SloResult>,
+    /// CPU time of all brokers during the measurement, if it is known.
+    pub cpu_seconds: Option<f64>,
+    /// The same per 10^9 acknowledged bytes, which equals nanoseconds per byte.
+    #[serde(default)]
+    pub cpu_seconds_per_gb: Option<f64>,
+    /// The run's subdirectory.
+    pub run: String,
+}
+
+impl CurvePoint {
+    /// What the run shows about its rate.
+    pub fn status(&self) -> RateStatus {
+        use LimitingFactor::{
+            Consumers, Data, Generator, Host, Incomplete, Latency, Rate, Refused, Samples, Slo,
+        };
+        match self.stopped_by {
+            None if self.held => RateStatus::Passed,
+            Some(Latency | Rate | Consumers | Slo | Refused | Data) => RateStatus::Failed,
+            None | Some(Generator | Host | Samples | Incomplete) => RateStatus::NotAssessed,
+        }
+    }
+
+    /// Why the rate did not pass.
+    pub fn explanation(&self) -> Option<&str> {
+        let general = self.stopped_by.map_or("interrupted", LimitingFactor::words);
+        (!self.held).then(|| self.reason.as_deref().unwrap_or(general))
+    }
+
+    /// The status and its explanation.
+    pub fn verdict(&self) -> String {
+        let word = self.status().word();
+        self.explanation().map_or_else(|| word.to_string(), |reason| format!("{word}: {reason}"))
+    }
+
+    /// A latency in microseconds; `None` if it was not measured or has too few samples.
+    pub fn latency_us(&self, latency: PointLatency, percentile: Percentile) -> Option<f64> {
+        let (usual, other) = match latency {
+            PointLatency::Response => (self.response_us, &self.other_response_us),
+            PointLatency::EndToEnd => (self.end_to_end_us, &self.other_end_to_end_us),
+        };
+        match ladder_index(percentile) {
+            Some(index) => usual?.ladder()[index],
+            None => other.get(&percentile.key()).copied(),
+        }
+    }
+
+    /// Makes `percentiles` available from [`CurvePoint::latency_us`].
+    pub fn add_percentiles(&mut self, percentiles: &[Percentile], samples: &LatencySet) {
+        for (values, histogram) in [
+            (&mut self.other_response_us, &samples.produce_response),
+            (&mut self.other_end_to_end_us, &samples.end_to_end),
+        ] {
+            let others = percentiles.iter().filter(|percentile| ladder_index(**percentile).is_none());
+            values.extend(others.filter_map(|other| Some((other.key(), other.us(histogram.as_ref()?)?))));
+        }
+    }
+}
+
+fn ladder_index(percentile: Percentile) -> Option<usize> {
+    LADDER.iter().position(|spec| Percentile::from(*spec) == percentile)
+}
+
+/// Records per second as a whole number: `20,000`.
+pub fn rate_text(records_per_s: f64) -> String {
+    units::grouped(records_per_s.round() as u64)
+}
+
+/// The latencies that a point has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PointLatency {
+    /// Scheduled send to acknowledgement.
+    Response,
+    /// Scheduled send to the consumer.
+    EndToEnd,
+}
+
+impl PointLatency {
+    /// Both, in the order of charts and columns.
+    pub const ALL: [Self; 2] = [Self::Response, Self::EndToEnd];
+
+    /// For column headings.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Response => "produce",
+            Self::EndToEnd => "end-to-end",
+        }
+    }
+
+    /// The path of a percentile within a point's JSON.
+    pub fn key(self, percentile: Percentile) -> String {
+        let prefix = if ladder_index(percentile).is_some() { "" } else { "other_" };
+        let name = if self == Self::Response { "response_us" } else { "end_to_end_us" };
+        format!("{prefix}{name}.{}", percentile.key())
+    }
+}
+
+/// What a run shows about its rate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RateStatus {
+    /// It is sustainable.
+    Passed,
+    /// It is not sustainable.
+    Failed,
+    /// The run shows neither.
+    NotAssessed,
+}
+
+impl RateStatus {
+    /// As printed.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Passed => "passed",
+            Self::Failed => "failed",
+            Self::NotAssessed => "not assessed",
+        }
+    }
+}
+
+/// Why a rate did not pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LimitingFactor {
+    /// `--limit` was exceeded over the whole measurement or in one of its halves.
+    Latency,
+    /// The acknowledged rate missed the planned rate.
+    Rate,
+    /// The consumers' backlog grew.
+    Consumers,
+    /// An `--slo` was violated.
+    Slo,
+    /// The rate failed while the load generator was late or saturated.
+    Generator,
+    /// The rate failed while CPU steal time was high.
+    Host,
+    /// Requests were rejected or received no response.
+    Refused,
+    /// Records were lost, duplicated, reordered or changed.
+    Data,
+    /// The metric of a limit was not measured or has too few samples.
+    Samples,
+    /// The run is partial or otherwise invalid.
+    Incomplete,
+}
+
+impl LimitingFactor {
+    /// As printed.
+    #[must_use]
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::Latency => "latency above the limit",
+            Self::Rate => "broker throughput below the planned rate",
+            Self::Consumers => "a growing consumer backlog",
+            Self::Slo => "a violated --slo",
+            Self::Generator => "late sends by the load generator",
+            Self::Host => "high CPU steal time",
+            Self::Refused => "rejected or unanswered requests",
+            Self::Data => "data check errors",
+            Self::Samples => "too few samples for the percentile",
+            Self::Incomplete => "an incomplete run",
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Which rates are sustainable, and what follows for a sweep.
+
+use super::LimitingFactor::{Consumers, Data, Generator, Host, Incomplete, Latency, Rate, Samples, Slo};
+use super::*;
+use crate::bench::limit::LatencyLimit;
+use crate::report::data::{CheckVerdict, Origin, Setting, SloResult};
+use crate::report::json::RunReport;
+use crate::report::sample_sweep::SampleSystem;
+
+const SYSTEM: SampleSystem = SampleSystem { produce_max: 2_000.0, consume_max: 1_000.0, idle_us: 500.0 };
+
+fn factor(rate: f64, change: impl FnOnce(&mut RunReport)) -> Option<LimitingFactor> {
+    let mut run = SYSTEM.run(rate);
+    change(&mut run.document);
+    assess(&run, "01", rate, None, false).stopped_by
+}
+
+fn limit(text: &str) -> CurveLimit {
+    text.parse::<LatencyLimit>().unwrap().facts()
+}
+
+fn missed_slo(value: Option<f64>) -> SloResult {
+    SloResult { key: "end_to_end_us.p90".into(), limit: "< 1ms".into(), value, held: false }
+}
+
+#[test]
+fn producers_and_the_consumers_of_every_group_must_reach_the_rate() {
+    for groups in [1, 3] {
+        let found = [1_000.0, 1_020.0, 2_100.0].map(|rate| {
+            factor(rate, |report| {
+                report.load.groups = groups;
+                report.intervals.iter_mut().for_each(|interval| interval.records_out *= u64::from(groups));
+            })
+        });
+        assert_eq!(found, [None, Some(Consumers), Some(Rate)]);
+    }
+    assert_eq!(factor(1_500.0, |report| report.throughput_read = None), None);
+}
+
+#[test]
+fn a_pause_or_bursty_delivery_is_not_a_growing_backlog() {
+    let pause_at_the_end = |report: &mut RunReport| {
+        report.intervals[9].records_out = 0;
+        report.intervals[9].end_to_end_us.as_mut().unwrap().mean = 2e6;
+    };
+    assert_eq!(factor(500.0, pause_at_the_end), None);
+    // One burst slips past the sampling time, and latency stays flat.
+    assert_eq!(factor(500.0, |report| report.intervals[5].records_out = 0), None);
+    let expired =
+        |report: &mut RunReport| (report.intervals[5].records_out, report.check.found.expired) = (0, 500);
+    assert_eq!(factor(500.0, expired), Some(Consumers));
+}
+
+#[test]
+fn queue_workers_cannot_sustain_more_than_they_can_process() {
+    let queue = |report: &mut RunReport| {
+        (report.share_groups, report.load.consumers) = (Some(Default::default()), 2);
+        report.settings =
+            vec![Setting { name: "load.processing-time".into(), value: "25ms".into(), origin: Origin::Flag }];
+    };
+    assert_eq!([70.0, 90.0].map(|rate| factor(rate, queue)), [None, Some(Consumers)]);
+}
+
+#[test]
+fn every_limit_must_be_measured_and_hold() {
+    assert_eq!(factor(500.0, |report| report.slo = vec![missed_slo(None)]), Some(Samples));
+    assert_eq!(factor(500.0, |report| report.slo = vec![missed_slo(None), missed_slo(Some(2e3))]), Some(Slo));
+    let run = SYSTEM.run(500.0);
+    let found = ["p95=1s", "p95=1ms", "p99.99=1s"]
+        .map(|text| assess(&run, "01", 500.0, Some(&limit(text)), false).stopped_by);
+    assert_eq!(found, [None, Some(Latency), Some(Samples)]);
+}
+
+#[test]
+fn a_failure_that_the_client_may_have_caused_is_not_assessed() {
+    let late = |report: &mut RunReport| {
+        (report.validity.late_share, report.validity.reasons) = (0.5, vec!["late".into()])
+    };
+    assert_eq!(
+        [500.0, 1_500.0, 2_500.0].map(|rate| factor(rate, late)),
+        [None, Some(Consumers), Some(Generator)]
+    );
+    assert_eq!(factor(1_500.0, |report| report.generator.bottleneck = true), Some(Generator));
+    assert_eq!(factor(2_500.0, |report| report.validity.steal_share = Some(0.5)), Some(Host));
+}
+
+#[test]
+fn partial_invalid_and_corrupt_runs_never_pass() {
+    assert_eq!(factor(500.0, |report| report.partial = true), Some(Incomplete));
+    assert_eq!(factor(500.0, |report| report.validity.reasons = vec!["unverified".into()]), Some(Incomplete));
+    assert_eq!(
+        factor(500.0, |report| (report.partial, report.check.verdict) = (true, CheckVerdict::Failed)),
+        Some(Data)
+    );
+}
+
+#[test]
+fn the_result_and_exit_code_follow_from_the_points() {
+    let report = SYSTEM.run(1.0).document;
+    for (factors, rate, code, words) in [
+        ([None, None], 200.0, 0, "no higher rate was tested"),
+        ([None, Some(Consumers)], 100.0, 0, "200 records/s failed: a growing consumer backlog"),
+        ([Some(Rate), None], 200.0, 0, "a rate below the highest sustainable rate failed"),
+        ([Some(Slo), Some(Slo)], 0.0, 99, "no tested rate meets"),
+        ([Some(Host), Some(Generator)], 0.0, 6, "ended early"),
+        ([None, Some(Data)], 100.0, 5, "a data check failed"),
+    ] {
+        let mut document = CurveDocument::new(&report, Some(limit("p99=1s")));
+        for (records_per_s, stopped_by) in [100.0, 200.0].into_iter().zip(factors) {
+            document.points.push(CurvePoint {
+                records_per_s,
+                stopped_by,
+                held: stopped_by.is_none(),
+                ..CurvePoint::default()
+            });
+        }
+        document.conclude();
+        assert_eq!(
+            (document.found.as_ref().unwrap().records_per_s, document.exit_code()),
+            (rate, code),
+            "{factors:?}"
+        );
+        assert!((document.notes().concat() + &document.sustainable.sentence).contains(words), "{words}");
+        assert_eq!(crate::report::page::curve(&document).contains("why good"), code == 0, "{factors:?}");
+        document.limit = None;
+        assert_eq!(
+            document.exit_code(),
+            if code == 5 { 5 } else { 0 },
+            "a curve without limits only measures"
+        );
+    }
+}

@@ -1,0 +1,29 @@
+//! Bounds the size of the pages that show many rates.
+
+use super::stacked::labelled;
+
+/// A capacity page has several charts for every rate, which take about 100 KB.
+pub(super) const RATE_PAGE_BYTES_MAX: usize = 12_000_000;
+
+const OMITTED: &str =
+    "<p class=\"lead below\">Omitted to limit the size of this page. Compare fewer systems.</p>";
+
+/// The bytes that remain for the optional parts of a page.
+pub(super) struct ByteBudget {
+    /// `None` once a part did not fit.
+    left: Option<usize>,
+}
+
+impl ByteBudget {
+    pub(super) fn new(bytes: usize) -> Self {
+        Self { left: Some(bytes) }
+    }
+
+    /// The rendered HTML, or a note if it does not fit.
+    pub(super) fn spend(&mut self, render: impl FnOnce() -> String) -> String {
+        let Some(left) = self.left else { return OMITTED.to_string() };
+        let html = render();
+        self.left = left.checked_sub(labelled(&html).len());
+        if self.left.is_some() { html } else { OMITTED.to_string() }
+    }
+}

@@ -1,0 +1,95 @@
+//! The overlaid histograms of each rate on the capacity page. The fragment of the page's address selects the rate, so charts
+//! can link to it without JavaScript.
+
+use std::fmt::Write;
+use std::path::Path;
+
+use super::budget::ByteBudget;
+use super::listing::run_link;
+use super::overlay_chart::{self, classes, key};
+use super::rate_table::{self, RateRow};
+use crate::compare::capacity::{CapacityDocument, NEAREST_RATE_SHARE, SystemCapacity};
+use crate::compare::overlay::charts;
+use crate::compare::source::{Distribution, Operation, Source, SourceFacts};
+use crate::report::curve::{CurvePoint, rate_text};
+
+/// The address of a point's histograms. `rates` are those of the document.
+pub(super) fn link(rates: &[f64], point: &CurvePoint) -> String {
+    format!("#rate-{}", rates.partition_point(|rate| *rate < point.records_per_s))
+}
+
+/// One panel for each rate, and one with every system at its highest sustainable rate.
+pub(super) fn section(document: &CapacityDocument, here: &Path, budget: &mut ByteBudget) -> String {
+    let systems = || document.systems.iter();
+    let at_rate = |rate| (rate_text(rate), systems().map(|system| system.nearest(rate)).collect::<Vec<_>>());
+    let mut choices: Vec<_> = document.rates().into_iter().map(at_rate).collect();
+    // The page opens at the highest rate that the most systems sustain.
+    let passed = |points: &[Option<usize>]| {
+        systems().zip(points).filter(|(system, at)| at.is_some_and(|at| system.sweep.points[at].held)).count()
+    };
+    let Some(initial) = (0..choices.len()).max_by_key(|index| passed(&choices[*index].1)) else {
+        return String::new();
+    };
+    let highest: Vec<_> = systems().map(SystemCapacity::highest_sustainable).collect();
+    if highest.iter().flatten().count() > 1 {
+        choices.push(("highest sustainable of each".to_string(), highest));
+    }
+    let (mut anchors, mut links, mut panels) = (String::new(), String::new(), String::new());
+    let mut selectors = format!(".histograms:not(:has(:target)) .at{initial}");
+    for (index, (label, points)) in choices.iter().enumerate() {
+        let _ = write!(selectors, ",\n.histograms:has(#rate-{index}:target) .at{index}");
+        let _ = write!(anchors, "<span id=\"rate-{index}\"></span>");
+        let _ = write!(links, "<a class=\"at{index}\" href=\"#rate-{index}\">{label}</a>");
+        let _ = writeln!(
+            panels,
+            "<div class=\"panel at{index}\">{}</div>",
+            budget.spend(|| panel(document, points, here))
+        );
+    }
+    format!(
+        "<style>{selectors} {{ --panel: block; --tab: var(--ink); --tab-text: var(--sheet); }}</style>\n\
+         <section class=\"histograms\">{anchors}\n<h2>Histograms at one rate</h2>\n<p class=\"lead\">Select a rate in records/s. A \
+         system that was not tested at it appears with its nearest rate within {:.0} %.</p>\n\
+         <nav class=\"tabs\" aria-label=\"Rate\">{links}</nav>\n{panels}</section>\n",
+        NEAREST_RATE_SHARE * 100.0
+    )
+}
+
+/// `points` has the index of each system's point.
+fn panel(document: &CapacityDocument, points: &[Option<usize>], here: &Path) -> String {
+    let systems = || document.systems.iter().zip(points.iter().copied());
+    let rows = systems().enumerate().filter_map(|(index, (system, at))| {
+        let point = &system.sweep.points[at?];
+        let run = run_link(
+            here,
+            &format!("{}/{}", system.path, point.run),
+            &format!("{} records/s", rate_text(point.records_per_s)),
+        );
+        let label = format!(
+            "<span class=\"{}\">{}</span><small>{run}</small>",
+            classes(index),
+            key(index, &system.name)
+        );
+        Some(RateRow { label, key: format!("systems.{index}.points.{}", at?), point })
+    });
+    let mut out = rate_table::table("", &rows.collect::<Vec<_>>(), document.main_percentile());
+    let sources: Vec<_> = systems().map(|(system, at)| source(system, at)).collect();
+    for (operation, curves) in charts(&sources) {
+        out += &overlay_chart::section(&sources, operation, &curves, "");
+    }
+    out
+}
+
+/// A system without a point has no curves, but still takes its letter and colour.
+fn source(system: &SystemCapacity, at: Option<usize>) -> Source {
+    let curve = |(_, operation): (&str, Operation)| {
+        Some((operation, Distribution::Samples(operation.samples(&system.samples[at?])?.clone())))
+    };
+    let caveat =
+        at.map(|at| &system.sweep.points[at]).filter(|point| !point.held).map(|point| point.status().word());
+    Source {
+        facts: SourceFacts { name: system.name.clone(), caveat, ..SourceFacts::default() },
+        latency: Operation::TAGGED.into_iter().filter_map(curve).collect(),
+        runs: None,
+    }
+}

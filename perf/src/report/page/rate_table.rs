@@ -1,0 +1,118 @@
+//! The table of a sweep's rates, and the explanation of their status.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+
+use super::html::figure;
+use super::listing;
+use super::table::{number, text};
+use crate::report::curve::{CurveDocument, CurvePoint, PointLatency, RateStatus, rate_text};
+use crate::report::percentile::Percentile;
+use crate::report::quantile::{LADDER, P50, P99};
+use crate::report::units;
+
+/// Entries for a page's glossary.
+pub(super) const TERMS: [(&str, &str); 4] = [
+    (
+        "Sustainable",
+        "Producers reached the planned rate, the consumers' backlog did not grow, the data check found no fault and every limit held. A search's limit must also hold in each half of the measurement.",
+    ),
+    (
+        "Not assessed",
+        "The run shows neither that the rate is sustainable nor that it is not, for example because the load generator was the bottleneck.",
+    ),
+    (
+        "Latency",
+        "It starts at the scheduled send, so overload appears as higher latency. At a rate that failed, latency may keep growing in a longer run.",
+    ),
+    (
+        "Percentiles",
+        "Each rate is one run with its own histograms, so a small difference may be noise. A percentile with fewer than ten samples above it is omitted.",
+    ),
+];
+
+/// The style sheet's colour for a status.
+pub(super) fn status_class(status: RateStatus) -> &'static str {
+    match status {
+        RateStatus::Passed => "good",
+        RateStatus::Failed => "bad",
+        RateStatus::NotAssessed => "warn",
+    }
+}
+
+/// The usual percentiles and those that the limits of these sweeps name.
+pub(super) fn plotted_percentiles<'a>(
+    sweeps: impl Iterator<Item = &'a CurveDocument>,
+) -> BTreeSet<Percentile> {
+    let limited = sweeps.flat_map(CurveDocument::latency_limits).map(|(_, percentile, _)| percentile);
+    limited.chain(LADDER.map(Percentile::from)).collect()
+}
+
+/// One point of a table.
+pub(super) struct RateRow<'a> {
+    /// The first cell, as HTML.
+    pub(super) label: String,
+    /// The point's path in the page's JSON document.
+    pub(super) key: String,
+    pub(super) point: &'a CurvePoint,
+}
+
+/// A latency with its JSON key, for the point at `key`.
+pub(super) fn latency_figure(
+    key: &str,
+    point: &CurvePoint,
+    latency: PointLatency,
+    percentile: Percentile,
+) -> Option<String> {
+    let us = point.latency_us(latency, percentile)?;
+    Some(figure(&format!("{key}.{}", latency.key(percentile)), us, &units::with_unit(us, "us")))
+}
+
+/// Columns without any value are omitted.
+pub(super) fn table(heading: &str, rows: &[RateRow<'_>], main: Percentile) -> String {
+    let plain =
+        |heading: &str, key: &str, value: fn(&CurvePoint) -> Option<f64>, shown: fn(f64) -> String| {
+            let cell = |row: &RateRow<'_>| {
+                value(row.point).map(|value| figure(&format!("{}.{key}", row.key), value, &shown(value)))
+            };
+            (heading.to_string(), rows.iter().map(cell).collect::<Vec<_>>())
+        };
+    let timed = |latency: PointLatency, percentile: Percentile| {
+        let cells = rows.iter().map(|row| latency_figure(&row.key, row.point, latency, percentile));
+        (format!("{} {percentile}", latency.word()), cells.collect::<Vec<_>>())
+    };
+    let mut columns = vec![
+        plain("produced/s", "achieved_records_per_s", |point| Some(point.achieved_records_per_s), rate_text),
+        plain(
+            "consumed/s",
+            "consumers.records_per_s",
+            |point| Some(point.consumers?.records_per_s),
+            rate_text,
+        ),
+        plain("MB/s", "mb_per_s", |point| Some(point.mb_per_s), units::significant),
+    ];
+    let produce = BTreeSet::from([P50.into(), P99.into(), LADDER[3].into(), main]);
+    columns.extend(produce.into_iter().map(|percentile| timed(PointLatency::Response, percentile)));
+    columns.push(timed(PointLatency::EndToEnd, main));
+    columns.push(plain(
+        "CPU s/GB",
+        "cpu_seconds_per_gb",
+        |point| point.cpu_seconds_per_gb,
+        units::significant,
+    ));
+    columns.retain(|(_, cells)| cells.iter().any(Option::is_some));
+
+    let mut body = String::new();
+    for (index, RateRow { label, point, .. }) in rows.iter().enumerate() {
+        let _ = writeln!(
+            body,
+            "<tr><td>{label}</td><td class=\"result\"><span class=\"goal {}\">{}</span>{}</td>{}</tr>",
+            status_class(point.status()),
+            point.status().word(),
+            text(point.explanation().unwrap_or_default()),
+            columns.iter().map(|(_, cells)| number(cells[index].clone())).collect::<String>()
+        );
+    }
+    let headings: Vec<&str> = columns.iter().map(|(heading, _)| heading.as_str()).collect();
+    listing::table("compact rates", &[heading, ""], &headings, &body)
+}

@@ -1,0 +1,133 @@
+//! Saved searches and curves, their pages and their comparison.
+
+use std::fs;
+use std::path::Path;
+
+use perf::compare::capacity::{CapacityDocument, SweepInput};
+use perf::report::curve::{self, RateStatus};
+use perf::report::page;
+use perf::report::sample_sweep::{SampleSystem, write_systems};
+use serde_json::{Value, json};
+
+use crate::report::figures;
+
+const SYSTEM: SampleSystem = SampleSystem { produce_max: 2_000.0, consume_max: 1_000.0, idle_us: 500.0 };
+
+fn edit(file: &Path, change: impl FnOnce(&mut Value)) {
+    let mut document = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
+    change(&mut document);
+    fs::write(file, document.to_string()).unwrap();
+}
+
+fn compare(inputs: &[SweepInput]) -> CapacityDocument {
+    CapacityDocument::read(inputs, String::new()).unwrap()
+}
+
+fn assert_shows(page: &str, document: &Value, keys: &[&str]) {
+    let figures = figures(page);
+    for (key, value, _) in &figures {
+        let expected = document.pointer(&format!("/{}", key.replace('.', "/")));
+        assert_eq!(expected.map(Value::to_string).as_ref(), Some(value), "{key}");
+    }
+    for key in keys {
+        assert!(figures.iter().any(|(shown, ..)| shown == key), "{key}");
+    }
+    assert!(!page.contains("http:") && !page.contains("https:") && !page.contains("<script"));
+}
+
+#[test]
+fn pages_show_the_limited_percentile_consumers_cpu_and_histograms() {
+    let dir = tempfile::tempdir().unwrap();
+    let inputs = write_systems(dir.path()).unwrap();
+    let search = curve::read(&inputs[0].dir).unwrap();
+    let html = page::curve(&search);
+    let keys = [
+        "sustainable.records_per_s",
+        "max_records_per_s",
+        "points.3.response_us.p999",
+        "points.0.consumers.records_per_s",
+    ];
+    assert_shows(&html, &json!(search), &keys);
+    assert!(html.contains("<title>p95 at 21,000 records/s") && html.contains("p95 limit 10.0 ms"));
+    assert_eq!(html.matches(">failed</span>p95 ≤ 10 ms was missed").count(), 2);
+
+    let document = compare(&inputs);
+    let highest: Vec<_> =
+        document.systems.iter().map(|system| system.sweep.sustainable.records_per_s).collect();
+    assert_eq!(highest, [31_500.0, 40_000.0, 80_000.0]);
+    assert_eq!(document.warnings, ["the limits differ (A: p95 ≤ 10 ms | B, C: none)"], "rates may differ");
+    let html = page::capacity(&document, dir.path());
+    assert_shows(
+        &html,
+        &json!(document),
+        &["systems.2.points.0.other_end_to_end_us.p95", "systems.1.points.3.cpu_seconds_per_gb"],
+    );
+    let has_curve = |rate: usize, name: &str| {
+        html.split("class=\"panel at").nth(rate + 1).unwrap().contains(&format!("<title>{name}</title>"))
+    };
+    assert_eq!(document.rates()[..2], [5_000.0, 20_000.0]);
+    assert!(has_curve(0, "B small-disks") && has_curve(0, "C large-disks") && !has_curve(0, "A curve"));
+    assert!(has_curve(1, "A curve"), "21,000 is near 20,000");
+}
+
+#[test]
+fn a_curve_of_an_earlier_release_is_assessed_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let inputs = [SYSTEM.write(dir.path(), &[500.0, 800.0, 1_500.0], None).unwrap()];
+    edit(&dir.path().join("curve.json"), |document| {
+        let added = ["sustainable", "consumers", "reason", "other_", "slo", "cpu_seconds_per_gb"];
+        let strip = |value: &mut Value| {
+            value.as_object_mut().unwrap().retain(|key, _| !added.iter().any(|new| key.starts_with(new)))
+        };
+        strip(document);
+        for point in document["points"].as_array_mut().unwrap() {
+            strip(point);
+            (point["held"], point["stopped_by"]) = (json!(true), Value::Null);
+        }
+    });
+    fs::remove_dir_all(dir.path().join("02")).unwrap();
+    let document = compare(&inputs);
+    let sweep = &document.systems[0].sweep;
+    let found: Vec<_> = sweep.points.iter().map(|point| point.status()).collect();
+    assert_eq!(found, [RateStatus::Passed, RateStatus::NotAssessed, RateStatus::Failed]);
+    assert!(sweep.sustainable.records_per_s == 500.0 && sweep.is_lower_bound());
+    assert!(document.notes().concat().contains("no histograms for 1 rate"));
+}
+
+#[test]
+fn different_loads_and_durability_cause_warnings() {
+    let dir = tempfile::tempdir().unwrap();
+    let inputs = ["a", "b"].map(|name| SYSTEM.write(&dir.path().join(name), &[500.0], None).unwrap());
+    assert!(compare(&inputs).notes().is_empty());
+    edit(&dir.path().join("b/01/report.json"), |report| report["load"]["record_bytes"] = json!(7));
+    edit(&dir.path().join("b/curve.json"), |curve| curve["durability"]["label"] = json!("relaxed"));
+    let html = page::capacity(&compare(&inputs), dir.path());
+    assert!(
+        ["SETUPS DIFFER", "differs in record_bytes", "B: relaxed"].iter().all(|text| html.contains(text))
+    );
+}
+
+#[test]
+fn the_largest_comparison_fits_its_page_and_keeps_text_as_text() {
+    let dir = tempfile::tempdir().unwrap();
+    let text = format!("<script>{}", "\"".repeat(500));
+    let input =
+        SweepInput { name: Some(text.clone()), ..SYSTEM.write(dir.path(), &[1_500.0], None).unwrap() };
+    let file = dir.path().join("curve.json");
+    edit(&file, |curve| {
+        let point = |step| {
+            let mut point = curve["points"][0].clone();
+            (point["records_per_s"], point["reason"], point["run"]) =
+                (json!(1e20_f64.powi(step)), json!(text), json!("<script>"));
+            point
+        };
+        curve["points"] = (0..16).map(point).collect();
+        (curve["broker"]["name"], curve["workload"]) = (json!(text), json!(text));
+    });
+    let html = page::capacity(&compare(&vec![input.clone(); 64]), dir.path());
+    assert!(html.contains("Omitted") && !html.contains("<script") && !html.contains("NaN"));
+    assert!(!page::curve(&curve::read(dir.path()).unwrap()).contains("<script"));
+    assert!(CapacityDocument::read(&vec![input; 65], String::new()).is_err());
+    edit(&file, |curve| curve["points"][0]["run"] = json!("../01"));
+    assert!(curve::read(dir.path()).unwrap_err().to_string().contains("subdirectory"));
+}
