@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use auth::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::address::HTTPS;
@@ -91,8 +91,28 @@ pub fn check_health(at: &str, security: &SecurityArgs, path: &str) -> anyhow::Re
     }
 }
 
-/// An admin address and its TLS settings.
+/// The broker that an admin endpoint should belong to. A port mapping can lead to another one.
 #[derive(Debug)]
+pub(crate) struct BrokerIdentity {
+    pub(crate) node_id: i32,
+    pub(crate) cluster_id: Option<String>,
+}
+
+impl BrokerIdentity {
+    /// Checks the IDs in a response.
+    pub(crate) fn verify(&self, node_id: i32, cluster_id: Option<&str>) -> anyhow::Result<()> {
+        let same_cluster = cluster_id.zip(self.cluster_id.as_deref()).is_none_or(|(a, b)| a == b);
+        ensure!(
+            same_cluster && node_id == self.node_id,
+            "the admin endpoint belongs to broker {node_id}{}; pass --broker-admin ID=HOST:PORT",
+            if same_cluster { "" } else { " of another cluster" }
+        );
+        Ok(())
+    }
+}
+
+/// An admin address and its TLS settings.
+#[derive(Debug, Clone)]
 pub(crate) struct AdminEndpoint {
     at: String,
     tls: Option<Arc<ClientConfig>>,

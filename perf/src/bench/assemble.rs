@@ -60,6 +60,7 @@ pub(super) fn description(
         share_groups: None,
         generator: Default::default(),
         remote: None,
+        attribution: None,
         floors: None,
         share_of_floor: Vec::new(),
         profile: None,

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 
+use super::attribution::StageMonitor;
 use super::cluster::Killer;
 use super::disk::SpaceGuard;
 use super::distributed::Role;
@@ -116,6 +117,7 @@ struct RunObserver<'a> {
     target: &'a mut Target,
     local: LocalObserver,
     remote: RemoteObserver,
+    stages: StageMonitor,
     killer: Killer<'a>,
     faults: &'a Mutex<FaultInjector>,
     durability: Option<DurabilityMode>,
@@ -132,11 +134,13 @@ impl<'a> RunObserver<'a> {
         faults: &'a Mutex<FaultInjector>,
     ) -> RunObserver<'a> {
         let plan = &load.settled.plan;
+        let stages = StageMonitor::start(target.admin_endpoints());
         RunObserver {
             load,
             target,
             local: LocalObserver::default(),
-            remote: RemoteObserver::new(load.args, plan),
+            remote: RemoteObserver::new(load.args, plan, stages.pollers()),
+            stages,
             killer: Killer { plan, done: None },
             faults,
             durability: None,
@@ -166,6 +170,7 @@ impl<'a> RunObserver<'a> {
             self.remote.window_started();
             self.local.window_started(self.target, &self.load.args.data, progress.length, self.load.profiler);
         }
+        self.stages.phase_started(progress.phase);
         self.phase = Some(progress.phase);
         self.display = Some(PhaseDisplay::start(progress));
     }
@@ -189,6 +194,7 @@ impl<'a> RunObserver<'a> {
         let mut outcome = packed.outcome();
         let intervals = std::mem::take(&mut outcome.measured.intervals);
         let mut run = Run { intervals, ..self.report(&outcome) };
+        self.stages.annotate(&mut run.document, &self.load.settled.plan, &run.intervals);
         run.document.partial_reasons = vec!["still running, or killed".to_string()];
         let run = assemble::judged(run, &outcome, &self.load.settled.slos);
         if let Err(error) = save(self.load.role, &run, &outcome, self.load.dir) {
@@ -199,10 +205,12 @@ impl<'a> RunObserver<'a> {
 
     fn finish(mut self, outcome: &Outcome) -> Run {
         self.end_phase();
+        self.stages.finish();
         self.remote.finish();
         let failed_commands = lock(self.faults).finish();
         let mut run = self.report(outcome);
         run.document.validity.reasons.extend(failed_commands);
+        self.stages.annotate(&mut run.document, &self.load.settled.plan, &run.intervals);
         if self.load.settled.kill_one && self.killer.done.flatten().is_none() && !outcome.interrupted {
             let reason = "no broker was killed: the run ended too early, or no partition leader was found";
             run.document.validity.reasons.push(reason.to_string());

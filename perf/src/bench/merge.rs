@@ -11,6 +11,7 @@ use super::resolve::settle;
 use super::run::exit_code;
 use crate::exit::{self, UsageError};
 use crate::load::{self, Outcome};
+use crate::report::attribution::Attribution;
 use crate::report::json::RunReport;
 use crate::report::{Run, calendar, folder, print_summary};
 
@@ -55,7 +56,8 @@ fn merge(files: Vec<WorkerFile>) -> anyhow::Result<(Run, Outcome)> {
     let best =
         best.context("found no worker.json; pass the --out directories of `ringlog bench --worker`")?;
     let settled = settle(&best.load.options()?, &LoadOptions::default(), String::new());
-    let base = RunReport { run_id: best.run_id.clone(), ..best.report.clone() };
+    let attribution = Attribution::merged(files.iter().filter_map(|file| file.report.attribution.as_ref()));
+    let base = RunReport { run_id: best.run_id.clone(), attribution, ..best.report.clone() };
     let (summaries, slices): (Vec<_>, Vec<_>) =
         files.into_iter().map(|file| (file.summary, file.result)).unzip();
     let outcome = load::merge(slices)?;

@@ -29,6 +29,7 @@
 //! | `distributed`, `ssh_worker`, `merge` | Load from several hosts, and `report merge` |
 //! | `first_run` | The summary of `ringlog` without arguments |
 //! | `stages` | Per-stage latency from the broker's admin endpoint |
+//! | `attribution` | Causes of the worst intervals, and container limits, from the same endpoint |
 //! | `backlog` | The journal backlog from the same endpoint |
 //! | `io_backend` | The broker's I/O backend and its fallback warning |
 //! | `broker_events` | Times of segment rolls, checkpoints and other background work |
@@ -51,6 +52,7 @@
 //! - A local broker's data is deleted afterwards, even on failure, unless `--keep-data` is given.
 
 mod assemble;
+mod attribution;
 mod backlog;
 mod broker_events;
 pub(crate) mod builtin;

@@ -13,7 +13,7 @@ use super::child::{self, BrokerProcess, all_ready, version_of};
 use super::resolve::ResolvedLoad;
 use super::stages::{self, BrokerMetricsSnapshot};
 use super::{cluster, disk, io_backend, run_floors};
-use crate::admin;
+use crate::admin::{self, AdminEndpoint};
 use crate::default_dirs::{self, create_unique_dir};
 use crate::exit::{UsageError, sentence};
 use crate::load::client::{Client, ClientError};
@@ -26,6 +26,7 @@ use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode};
 use crate::report::folder;
 use crate::report::identity;
 use crate::scratch::{self, ScratchDir};
+use crate::security::SecurityArgs;
 use crate::security::certificate::Certificate;
 
 /// A broker under load.
@@ -199,6 +200,14 @@ impl Target {
         let read =
             |node: &Node| BacklogReading::parse(&admin::get(node.broker.admin.as_deref()?, "/metrics").ok()?);
         nodes.iter().map(read).collect()
+    }
+
+    /// The admin endpoint of each local broker.
+    pub(super) fn admin_endpoints(&self) -> Vec<anyhow::Result<AdminEndpoint>> {
+        let Target::Own { nodes, .. } = self else { return Vec::new() };
+        let addresses =
+            nodes.iter().map(|node| node.broker.admin.as_deref().context("admin.listen is not set"));
+        addresses.map(|address| AdminEndpoint::new(address?, &SecurityArgs::default())).collect()
     }
 
     /// Starts sampling the background work of a single local broker.

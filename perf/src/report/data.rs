@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::backlog::JournalBacklog;
+use super::container::BrokerContainer;
 pub use super::disk::DiskUse;
 pub use super::floors::{Floor, FloorGroup, FloorRatio, FloorUnit, Floors, FloorsSource};
 pub use super::profile::Profile;
@@ -356,6 +357,9 @@ pub struct BrokerFacts {
     pub stages: Option<BrokerStages>,
     /// The journal backlog, summed over the brokers that reported one.
     pub backlog: Option<JournalBacklog>,
+    /// The Ringlog brokers that have cgroup limits, by node ID.
+    #[serde(default)]
+    pub containers: Vec<BrokerContainer>,
 }
 
 impl BrokerFacts {
@@ -390,6 +394,7 @@ impl BrokerFacts {
             ready_ms: None,
             stages: None,
             backlog: None,
+            containers: Vec::new(),
         }
     }
 }

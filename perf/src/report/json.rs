@@ -9,8 +9,10 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
+use super::attribution::Attribution;
 use super::backlog::JournalBacklog;
 use super::cluster::{Cluster, Failover};
+use super::container::BrokerContainer;
 use super::data::{
     BrokerFacts, CheckVerdict, DiskUse, DurabilityMode, FloorRatio, Floors, Interval, LatencySet,
     LoadSettings, MachineFingerprint, Profile, Setting, SetupTimes, SloResult, Verdict, WarmUpFacts,
@@ -102,6 +104,9 @@ pub struct RunReport {
     /// The cluster of a run with `--brokers`.
     #[serde(default)]
     pub remote: Option<RemoteCluster>,
+    /// The causes of the worst intervals; `None` unless Ringlog brokers acknowledged records.
+    #[serde(default)]
+    pub attribution: Option<Attribution>,
     /// The data check.
     pub check: Check,
     /// Whether the generator kept its plan.
@@ -177,7 +182,8 @@ impl RunReport {
              load.omb-revision, used one topic and no consumer groups"
                 .to_string()
         });
-        self.broker.backlog.into_iter().flat_map(JournalBacklog::caveats).chain(clock).chain(omb).collect()
+        let backlog = self.broker.backlog.into_iter().flat_map(JournalBacklog::caveats);
+        backlog.chain(BrokerContainer::caveat(&self.broker.containers)).chain(clock).chain(omb).collect()
     }
 }
 

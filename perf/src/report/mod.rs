@@ -9,11 +9,13 @@
 //! - Every output is rendered from the same [`json`] document, so the values always agree.
 
 pub mod assessment;
+pub mod attribution;
 pub mod backlog;
 pub mod calendar;
 pub mod cluster;
 pub mod command;
 mod compare_command;
+pub mod container;
 pub mod curve;
 pub mod data;
 pub mod disk;

@@ -142,6 +142,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
         share_groups: None,
         generator: Default::default(),
         remote: None,
+        attribution: None,
         verdict: Verdict::Valid,
         command_line: "ringlog bench --duration 30s --rate 20000 --record-size 1024 --batch-size 16384 \
                        --partitions 16 --producers 8 --consumers 2 --acks all --seed 7"
@@ -163,6 +164,7 @@ pub fn slowed(seed: u64, slowness: f64) -> Run {
             ready_ms: Some(38.2),
             stages: Some(stages()),
             backlog: Some(JournalBacklog { start_bytes: 0, end_bytes: 0, limit_reached: false }),
+            containers: Vec::new(),
         },
         throughput: rates(records),
         throughput_read: Some(rates(read)),

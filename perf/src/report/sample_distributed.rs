@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::attribution::{AttributedInterval, Attribution, LatencyCause, LatencyPeak};
+use super::container::BrokerContainer;
 use super::data::Interval;
 use super::events::{EventKind, TimelineEvent};
 use super::faults::{FaultCommand, FaultEffect, FaultPeriod, Faults, NormalRange};
@@ -52,6 +54,29 @@ pub fn run(seed: u64) -> Run {
         unconfirmed: 0,
         delivery_count_max: 2,
     });
+    let container = |broker| BrokerContainer {
+        broker,
+        cpu_limit: Some(2.0),
+        memory_limit_bytes: Some(4 << 30),
+        periods: 300,
+        throttled_periods: 2,
+        throttled_s: 0.004,
+    };
+    report.broker.containers = (1..=3).map(container).collect();
+    let attributed = |start_s, us, cause, broker, evidence: &str| AttributedInterval {
+        peak: LatencyPeak { start_s, length_s: 1.0, response_max_us: us, service_max_us: us },
+        cause,
+        broker,
+        evidence: evidence.to_string(),
+    };
+    let disk = "requests on broker 2 took up to 41.0 ms, with up to 38.9 ms in journal writes and flushes";
+    let network =
+        "no request spent more than 1.92 ms in a broker; check the network and CPU contention on the hosts";
+    let intervals = vec![
+        attributed(11.0, 41_500.0, LatencyCause::Disk, Some(2), disk),
+        attributed(20.0, 6_200.0, LatencyCause::Unexplained, None, network),
+    ];
+    report.attribution = Some(Attribution { intervals });
     let broker = |id| RemoteBroker {
         id,
         address: format!("broker{id}:9092"),

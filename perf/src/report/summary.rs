@@ -5,6 +5,7 @@ use std::fmt::Write;
 use hdrhistogram::Histogram;
 
 use super::Run;
+use super::attribution::Attribution;
 use super::cluster::sentences;
 use super::data::{CheckVerdict, LatencySet, OTHERS_SHARE_MAX};
 use super::disk::per_s;
@@ -33,6 +34,8 @@ pub fn summary(run: &Run) -> String {
     verdict(&mut out, document);
     generator(&mut out, document);
     remote(&mut out, document);
+    document.broker.containers.iter().for_each(|container| line(&mut out, &container.sentence()));
+    document.attribution.iter().flat_map(Attribution::sentences).for_each(|peak| line(&mut out, &peak));
     sentences(document).iter().for_each(|sentence| line(&mut out, sentence));
     let remote_notes = document.remote.iter().flat_map(RemoteCluster::all_notes);
     remote_notes.chain(document.caveats()).for_each(|note| line(&mut out, &format!("note: {note}")));

@@ -1,5 +1,6 @@
 //! Brokers that are killed, starved, or given a disk that fails: one program, one module a fault.
 
+mod attribution;
 mod backlog;
 mod broken_disk;
 mod crash_points;

@@ -10,7 +10,8 @@ use super::args::{AdminOverride, RemoteArgs};
 use super::sampler::{BrokerSampler, no_metrics};
 use super::state::{SharedObservations, Window};
 use super::{configs, discovery};
-use crate::admin::AdminEndpoint;
+use crate::admin::{AdminEndpoint, BrokerIdentity};
+use crate::bench::attribution::StagePollers;
 use crate::exit::sentence;
 use crate::load::access::ConnectionConfig;
 use crate::load::client::Client;
@@ -33,6 +34,7 @@ pub(super) struct Collector {
     pub(super) args: RemoteArgs,
     pub(super) topics: Vec<String>,
     pub(super) shared: SharedObservations,
+    pub(super) stages: Arc<StagePollers>,
 }
 
 impl Collector {
@@ -102,7 +104,11 @@ impl Collector {
                 state.awaited[index] = awaited;
             });
         };
-        let endpoint = match self.discover(&mut broker) {
+        let endpoint = self.discover(&mut broker);
+        let cluster_id = self.shared.lock().cluster.cluster_id.clone();
+        let identity = BrokerIdentity { node_id: broker.id, cluster_id: cluster_id.clone() };
+        self.stages.add(broker.id, endpoint.as_ref(), Some(identity));
+        let endpoint = match endpoint {
             Ok(endpoint) => endpoint,
             Err(error) => return publish(&RemoteBroker { note: Some(no_metrics(&error)), ..broker }, false),
         };
@@ -110,7 +116,7 @@ impl Collector {
         if !self.shared.await_window() {
             return publish(&broker, false);
         }
-        let mut sampler = BrokerSampler::new(broker, self.shared.lock().cluster.cluster_id.clone());
+        let mut sampler = BrokerSampler::new(broker, cluster_id);
         let mut is_last = false;
         loop {
             let responds = sampler.sample(&|path| endpoint.request("GET", path));

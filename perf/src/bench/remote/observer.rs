@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::collector::Collector;
 use super::state::{SharedObservations, Window};
 use crate::bench::BenchArgs;
+use crate::bench::attribution::StagePollers;
 use crate::load::plan::Plan;
 use crate::report::backlog::JournalBacklog;
 use crate::report::data::{BrokerFacts, DurabilityMode};
@@ -21,8 +22,8 @@ pub(crate) struct RemoteObserver {
 }
 
 impl RemoteObserver {
-    /// Starts to discover the brokers in the background.
-    pub(crate) fn new(args: &BenchArgs, plan: &Plan) -> Self {
+    /// Starts to discover the brokers in the background, and adds each to `stages`.
+    pub(in crate::bench) fn new(args: &BenchArgs, plan: &Plan, stages: Arc<StagePollers>) -> Self {
         if args.brokers.is_empty() {
             return Self { collector: None };
         }
@@ -37,6 +38,7 @@ impl RemoteObserver {
             security: args.security.clone(),
             args: args.remote.clone(),
             topics,
+            stages,
             shared: SharedObservations::default(),
         });
         collector.start();

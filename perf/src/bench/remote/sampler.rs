@@ -5,7 +5,7 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 
 use super::host::{HostResponse, HostSnapshot};
-use crate::admin::{self, AdminStatus};
+use crate::admin::{self, AdminStatus, BrokerIdentity};
 use crate::bench::backlog::BacklogReading;
 use crate::bench::stages::BrokerMetricsSnapshot;
 use crate::exit::sentence;
@@ -34,14 +34,15 @@ struct Reading {
 /// Keeps one broker's figures up to date. It holds only the first reading, so memory does not grow with the run.
 pub(super) struct BrokerSampler {
     broker: RemoteBroker,
-    cluster_id: Option<String>,
+    identity: BrokerIdentity,
     baseline: Option<Reading>,
     missed_start: bool,
 }
 
 impl BrokerSampler {
     pub(super) fn new(broker: RemoteBroker, cluster_id: Option<String>) -> Self {
-        Self { broker, cluster_id, baseline: None, missed_start: false }
+        let identity = BrokerIdentity { node_id: broker.id, cluster_id };
+        Self { broker, identity, baseline: None, missed_start: false }
     }
 
     /// The figures up to the last successful reading.
@@ -89,14 +90,7 @@ impl BrokerSampler {
             body => body?,
         };
         let response: HostResponse = serde_json::from_str(&body).context("invalid response to /host")?;
-        let same_cluster =
-            response.cluster_id.as_ref().zip(self.cluster_id.as_ref()).is_none_or(|(a, b)| a == b);
-        ensure!(
-            same_cluster && response.node_id == self.broker.id,
-            "the admin endpoint belongs to broker {}{}; pass --broker-admin ID=HOST:PORT",
-            response.node_id,
-            if same_cluster { "" } else { " of another cluster" }
-        );
+        self.identity.verify(response.node_id, response.cluster_id.as_deref())?;
         Ok(response.host)
     }
 

@@ -13,6 +13,7 @@
 //! | `shell` | The enclosing HTML document and its size limit |
 //! | `header`, `facts`, `cluster`, `remote`, `generator`, `groups`, `transactions`, `floors`, `stages`, `disk`, `profile`, `warm` | Page sections |
 //! | `breakdown`, `distribution`, `events` | Latency per broker and partition, the distribution chart, and timeline events |
+//! | `attribution` | The sections on the worst intervals and on container limits |
 //! | `axis`, `frame` | Chart scales, ticks and plot area |
 //! | `curve`, `timeline`, `marks`, `heatmap`, `forest`, `slots`, `spread` | SVG charts |
 //! | `table`, `stacked` | Tables, and their layout for narrow screens |
@@ -21,6 +22,7 @@
 //! Numbers come from the JSON document; only charts read histograms. Each section is a function that returns HTML, or
 //! an empty string if it has nothing to show.
 
+mod attribution;
 mod axis;
 mod breakdown;
 mod budget;

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use super::attribution::{containers, worst_intervals};
 use super::curve::{Series, percentile_curve};
 use super::heatmap::{HeatScale, heatmap};
 use super::html::figure;
@@ -108,6 +109,8 @@ pub(super) fn page(run: &Run) -> String {
             remote::remote(document),
             timelines(&intervals, document),
             heat(&intervals, document),
+            worst_intervals(document),
+            containers(document),
             stages::stages(document),
             disk::disk(document),
             generator::generator(document),

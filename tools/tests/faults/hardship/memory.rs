@@ -12,7 +12,7 @@ use crate::process::{Process, serve};
 /// Memory of the cages, bytes.
 pub(crate) const LIMIT: u64 = 256 << 20;
 
-/// A memory cgroup.
+/// A cgroup that limits memory or CPU time.
 pub(crate) struct Cage {
     dir: PathBuf,
     is_v2: bool,
@@ -23,25 +23,49 @@ impl Cage {
         Cage::try_build(name).expect("this test needs root and a writable memory cgroup")
     }
 
-    fn try_build(name: &str) -> Result<Cage, String> {
+    pub(crate) fn for_cpu(name: &str) -> Cage {
+        Cage::create(name, "cpu").expect("this test needs root and a writable cpu cgroup")
+    }
+
+    pub(crate) fn limit_cpu(&self, quota_us: u32, period_us: u32) {
+        let write = |file: &str, value: String| fs::write(self.dir.join(file), value).expect(file);
+        if self.is_v2 {
+            write("cpu.max", format!("{quota_us} {period_us}"));
+        } else {
+            write("cpu.cfs_period_us", period_us.to_string());
+            write("cpu.cfs_quota_us", quota_us.to_string());
+        }
+    }
+
+    /// Moves a running process inside.
+    pub(crate) fn admit(&self, pid: u64) {
+        fs::write(self.dir.join("cgroup.procs"), pid.to_string()).expect("the process is moved");
+    }
+
+    fn create(name: &str, controller: &str) -> Result<Cage, String> {
         let mounts = fs::read_to_string("/proc/self/mountinfo").map_err(|e| e.to_string())?;
-        let of = |is: fn(&str) -> bool| {
+        let of = |is: &dyn Fn(&str) -> bool| {
             let line = mounts.lines().find(|line| line.split_once(" - ").is_some_and(|(_, how)| is(how)))?;
             line.split(' ').nth(4).map(PathBuf::from)
         };
-        let v1 = of(|how| how.starts_with("cgroup ") && how.ends_with("memory"));
-        let (root, is_v2) = match (v1, of(|how| how.starts_with("cgroup2 "))) {
+        let v1 = of(&|how| how.starts_with("cgroup ") && how.split(',').any(|option| option == controller));
+        let (root, is_v2) = match (v1, of(&|how| how.starts_with("cgroup2 "))) {
             (Some(root), _) => (root, false),
             (None, Some(root)) => (root, true),
             (None, None) => return Err("no cgroup file system is mounted".to_owned()),
         };
         let dir = root.join(format!("ringlog-{name}-{}", std::process::id()));
         if is_v2 {
-            fs::write(root.join("cgroup.subtree_control"), "+memory")
+            fs::write(root.join("cgroup.subtree_control"), format!("+{controller}"))
                 .map_err(|e| format!("{}: {e}", root.display()))?;
         }
         fs::create_dir(&dir).map_err(|e| format!("{}: {e}", dir.display()))?;
-        let cage = Cage { dir, is_v2 };
+        Ok(Cage { dir, is_v2 })
+    }
+
+    fn try_build(name: &str) -> Result<Cage, String> {
+        let cage = Cage::create(name, "memory")?;
+        let is_v2 = cage.is_v2;
         let file = if is_v2 { "memory.max" } else { "memory.limit_in_bytes" };
         fs::write(cage.dir.join(file), LIMIT.to_string()).map_err(|e| format!("{file}: {e}"))?;
         // No way out into swap, where there is some.

@@ -8,7 +8,7 @@ mod pause;
 mod seal;
 
 /// Settings of a small broker.
-const SMALL: [&str; 4] = [
+pub(crate) const SMALL: [&str; 4] = [
     "journal.first_file_bytes=4194304",
     "journal.file_bytes=8388608",
     "ringlog.disk.ballast.bytes=1048576",

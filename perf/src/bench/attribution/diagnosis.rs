@@ -1,0 +1,272 @@
+//! Chooses the cause of a latency peak. The first rule that applies wins:
+//!
+//! 1. A request spent at least half of the peak inside a broker. Its longest stage is the cause, unless the broker was
+//!    throttled or stalled, which lengthens whichever stage a request happens to be in.
+//! 2. Requests waited before a broker read them, because it was throttled, saturated or held all requests that the
+//!    producers may have in flight.
+//! 3. The peak is unexplained.
+
+use super::activity::{BrokerActivity, StageSeconds};
+use super::history::{BrokerHistory, EvidenceWindow};
+use crate::report::attribution::{AttributedInterval, LatencyCause, LatencyPeak};
+use crate::report::units;
+
+/// The share of a latency that the metrics must account for.
+const EXPLAINED_SHARE: f64 = 0.5;
+
+/// Below one half, because a request on a slow disk queues for the previous flush before its own begins.
+const DISK_SHARE: f64 = 0.4;
+
+/// Below one half, because a stall is measured only from when the core's next timer was due.
+const STALL_SHARE: f64 = 0.33;
+
+/// How much further apart than the peak's own length two readings may be.
+const READING_GAP_SLACK_S: f64 = 3.0;
+
+/// How long before a failure a broker's last counters can have been published.
+const OUTAGE_SLACK_S: f64 = 1.0;
+
+/// What the rules need to know about the load.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LoadContext {
+    /// The start and end of the measurement.
+    pub(super) start_s: f64,
+    pub(super) end_s: f64,
+    pub(super) waits_for_followers: bool,
+    /// The Produce requests that can be in flight to one broker.
+    pub(super) in_flight_max: f64,
+    /// `--linger` and `--rtt`.
+    pub(super) client_delay_s: f64,
+}
+
+struct Finding {
+    cause: LatencyCause,
+    broker: Option<i32>,
+    evidence: String,
+}
+
+impl Finding {
+    fn at(broker: i32, cause: LatencyCause, evidence: String) -> Finding {
+        Finding { cause, broker: Some(broker), evidence }
+    }
+}
+
+pub(super) fn diagnose(
+    peak: LatencyPeak,
+    load: LoadContext,
+    brokers: &[BrokerHistory],
+) -> AttributedInterval {
+    let (response_s, service_s) = (peak.response_max_us / 1e6, peak.service_max_us / 1e6);
+    let interval = EvidenceWindow {
+        start_s: load.start_s + peak.start_s,
+        end_s: load.start_s + peak.end_s(),
+        reading_gap_max_s: response_s + READING_GAP_SLACK_S,
+    };
+    let diagnosis = Diagnosis { load, brokers, interval, response_s, service_s };
+    let Finding { cause, broker, evidence } = diagnosis
+        .inside_broker()
+        .or_else(|| diagnosis.before_broker())
+        .unwrap_or_else(|| diagnosis.unexplained());
+    AttributedInterval { peak, cause, broker, evidence }
+}
+
+struct Diagnosis<'a> {
+    load: LoadContext,
+    brokers: &'a [BrokerHistory],
+    interval: EvidenceWindow,
+    response_s: f64,
+    service_s: f64,
+}
+
+impl Diagnosis<'_> {
+    /// When the slowest record can have been acknowledged. The last interval includes responses after its end.
+    fn completion(&self) -> EvidenceWindow {
+        let drain_s = if self.interval.end_s >= self.load.end_s { self.response_s } else { 0.0 };
+        EvidenceWindow { end_s: self.interval.end_s + drain_s, ..self.interval }
+    }
+
+    /// Each broker's activity while that record can have been waiting.
+    fn during_wait(&self) -> impl Iterator<Item = (i32, BrokerActivity)> {
+        let window = EvidenceWindow { start_s: self.interval.start_s - self.response_s, ..self.completion() };
+        self.brokers.iter().map(move |broker| (broker.id(), broker.activity(window)))
+    }
+
+    /// Whether the record spent most of its time in the producer.
+    fn waited_to_be_sent(&self) -> bool {
+        self.service_s < EXPLAINED_SHARE * self.response_s
+    }
+
+    fn is_client_delay(&self) -> bool {
+        self.load.client_delay_s >= EXPLAINED_SHARE * self.response_s
+    }
+
+    fn slowest_span(&self) -> Option<(&BrokerHistory, BrokerActivity)> {
+        let spans = self
+            .brokers
+            .iter()
+            .flat_map(|broker| broker.spans(self.completion()).map(move |span| (broker, span)));
+        spans.max_by(|(_, a), (_, b)| a.slowest.total.total_cmp(&b.slowest.total))
+    }
+
+    fn inside_broker(&self) -> Option<Finding> {
+        let (broker, span) = self.slowest_span()?;
+        let total = span.slowest.total;
+        if total < EXPLAINED_SHARE * self.response_s {
+            return None;
+        }
+        // Earlier stages are recorded as they end, and so possibly in earlier spans.
+        let window = EvidenceWindow { start_s: span.start_s - total, end_s: span.end_s, ..self.interval };
+        let (id, activity) = (broker.id(), broker.activity(window));
+        if let Some(finding) = throttling(id, &activity, total).or_else(|| stall(id, &activity, total)) {
+            return Some(finding);
+        }
+        let (cause, stage, seconds) = self.longest_stage(StageSeconds { total, ..activity.slowest });
+        let evidence = format!(
+            "requests on broker {id} took up to {}, with up to {} {stage}",
+            time(total),
+            time(seconds)
+        );
+        let follower =
+            if cause == LatencyCause::Replication { self.slow_follower(id, window, seconds) } else { None };
+        Some(match follower {
+            Some(follower) => Finding { evidence: format!("{evidence}; {}", follower.evidence), ..follower },
+            None => Finding::at(id, cause, evidence),
+        })
+    }
+
+    fn longest_stage(&self, stages: StageSeconds) -> (LatencyCause, &'static str, f64) {
+        let after_commit = stages.after_commit();
+        let (cause, stage, seconds) = if stages.disk >= DISK_SHARE * stages.total {
+            (LatencyCause::Disk, "in journal writes and flushes", stages.disk)
+        } else if stages.queue >= after_commit {
+            (LatencyCause::Queueing, "queued before the journal write", stages.queue)
+        } else if self.load.waits_for_followers {
+            (LatencyCause::Replication, "waiting for followers", after_commit)
+        } else {
+            (LatencyCause::Queueing, "waiting for a core or an earlier response", after_commit)
+        };
+        // The maxima of consecutive stages can belong to different requests.
+        (cause, stage, seconds.min(stages.total))
+    }
+
+    /// Another broker whose own metrics account for the leader's wait.
+    fn slow_follower(&self, leader: i32, window: EvidenceWindow, wait_s: f64) -> Option<Finding> {
+        let others = || self.brokers.iter().filter(|broker| broker.id() != leader);
+        let impaired = others().filter_map(|broker| {
+            let (id, activity) = (broker.id(), broker.activity(window));
+            let disk_s = activity.slowest.disk;
+            if let Some(finding) = throttling(id, &activity, wait_s) {
+                return Some((activity.throttled_within(wait_s), finding));
+            }
+            if let Some(finding) = stall(id, &activity, wait_s) {
+                return Some((activity.stall_s, Finding { cause: LatencyCause::Replication, ..finding }));
+            }
+            let evidence = format!("journal writes and flushes on broker {id} took up to {}", time(disk_s));
+            (disk_s >= DISK_SHARE * wait_s).then(|| (disk_s, Finding::at(id, LatencyCause::Disk, evidence)))
+        });
+        let failed = others().find_map(|broker| {
+            let gap = broker.gap(window)?;
+            // A broker that failed earlier has left the ISR.
+            let is_new = gap.outage_start_s? >= window.start_s - OUTAGE_SLACK_S;
+            is_new.then(|| Finding::at(broker.id(), LatencyCause::Replication, gap.description))
+        });
+        failed.or_else(|| strongest(impaired))
+    }
+
+    fn before_broker(&self) -> Option<Finding> {
+        // The evidence of these rules is indirect, so any other plausible explanation rules them out.
+        let is_doubtful = self.is_client_delay()
+            || self.during_wait().any(|(_, activity)| activity.restarted || activity.exceeded_client_quota);
+        if is_doubtful {
+            return None;
+        }
+        let leaders = || self.during_wait().filter(|(_, activity)| activity.sum.total > 0.0);
+        let throttled =
+            leaders().filter_map(|(id, a)| Some((a.throttled_s, throttling(id, &a, self.response_s)?)));
+        let saturated = leaders().filter_map(|(id, a)| Some((a.busy_share(), saturation(id, &a)?)));
+        let full = leaders().filter_map(|(id, a)| Some((a.requests_in_flight(), self.backpressure(id, &a)?)));
+        strongest(throttled).or_else(|| strongest(saturated)).or_else(|| strongest(full))
+    }
+
+    /// An overloaded broker builds a queue in the producers, although no single request is slow.
+    fn backpressure(&self, id: i32, activity: &BrokerActivity) -> Option<Finding> {
+        let in_flight = activity.requests_in_flight();
+        if !self.waited_to_be_sent() || in_flight < EXPLAINED_SHARE * self.load.in_flight_max {
+            return None;
+        }
+        let (cause, stage, seconds) = self.longest_stage(activity.sum);
+        let evidence = format!(
+            "records queued in the producers while broker {id} held {in_flight:.1} requests on average, which spent {} \
+             of their time {stage}",
+            units::percent(seconds / activity.sum.total)
+        );
+        Some(Finding::at(id, cause, evidence))
+    }
+
+    fn unexplained(&self) -> Finding {
+        let cause = LatencyCause::Unexplained;
+        let stalled =
+            self.during_wait().filter_map(|(id, a)| Some((a.stall_s, stall(id, &a, self.response_s)?)));
+        if let Some(finding) = strongest(stalled).filter(|_| !self.is_client_delay()) {
+            return Finding { cause, ..finding };
+        }
+        let start_s = (self.interval.start_s - self.response_s).max(self.load.start_s);
+        let gaps = self.brokers.iter().filter_map(|broker| {
+            Some((broker.id(), broker.gap(EvidenceWindow { start_s, ..self.interval })?))
+        });
+        if let Some((id, gap)) = gaps.min_by_key(|(_, gap)| gap.outage_start_s.is_none()) {
+            let is_new = gap.outage_start_s.is_some_and(|outage_s| outage_s >= start_s - OUTAGE_SLACK_S);
+            return Finding { cause, broker: is_new.then_some(id), evidence: gap.description };
+        }
+        let hint = if self.is_client_delay() {
+            format!("--linger and --rtt add up to {}", time(self.load.client_delay_s))
+        } else if let Some((id, _)) = self.during_wait().find(|(_, activity)| activity.exceeded_client_quota)
+        {
+            format!("broker {id} enforced a client quota")
+        } else if self.waited_to_be_sent() {
+            "the record spent most of its time in the producer".to_string()
+        } else {
+            "check the network and CPU contention on the hosts".to_string()
+        };
+        let slowest = time(self.slowest_span().map_or(0.0, |(_, span)| span.slowest.total));
+        Finding {
+            cause,
+            broker: None,
+            evidence: format!("no request spent more than {slowest} in a broker; {hint}"),
+        }
+    }
+}
+
+fn throttling(id: i32, activity: &BrokerActivity, wait_s: f64) -> Option<Finding> {
+    let BrokerActivity { throttled_periods, periods, .. } = *activity;
+    (throttled_periods > 0 && activity.throttled_within(wait_s) >= EXPLAINED_SHARE * wait_s).then(|| {
+        let evidence = format!(
+            "broker {id} used up its CPU quota in {throttled_periods} of {periods} periods, and was paused for about {} \
+             in each",
+            time(activity.throttle_pause_s())
+        );
+        Finding::at(id, LatencyCause::CpuThrottling, evidence)
+    })
+}
+
+fn saturation(id: i32, activity: &BrokerActivity) -> Option<Finding> {
+    let evidence = format!("a core of broker {id} was {} busy", units::percent(activity.busy_share()));
+    activity.is_saturated().then(|| Finding::at(id, LatencyCause::Queueing, evidence))
+}
+
+fn stall(id: i32, activity: &BrokerActivity, wait_s: f64) -> Option<Finding> {
+    if activity.stall_s <= STALL_SHARE * wait_s {
+        return None;
+    }
+    let evidence =
+        format!("broker {id} was paused, blocked or starved of CPU for at least {}", time(activity.stall_s));
+    saturation(id, activity).or(Some(Finding::at(id, LatencyCause::Unexplained, evidence)))
+}
+
+fn strongest(weighted: impl Iterator<Item = (f64, Finding)>) -> Option<Finding> {
+    weighted.max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, finding)| finding)
+}
+
+fn time(seconds: f64) -> String {
+    units::latency((seconds * 1e9) as u64)
+}

@@ -1,0 +1,220 @@
+//! Polls `/stages` during a run. Each broker has its own thread, so that a silent broker delays nothing else.
+
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+
+use super::diagnosis::{LoadContext, diagnose};
+use super::history::BrokerHistory;
+use super::reading::{StageReading, StagesPage};
+use crate::admin::{AdminEndpoint, AdminStatus, BrokerIdentity};
+use crate::exit::sentence;
+use crate::load::Phase;
+use crate::load::clock::{CommonClock, now_ns};
+use crate::load::interval::Interval;
+use crate::load::plan::{Acks, Plan};
+use crate::report::attribution::{Attribution, LatencyPeak, worst};
+use crate::report::json::RunReport;
+
+/// Half of the shortest interval of a report.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The interval after the load, while waiting for the cores to publish their last requests.
+const FINAL_POLL_INTERVAL: Duration = Duration::from_millis(80);
+
+/// How long after the load the last readings may arrive.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The run's handle. Dropping it ends the polling.
+#[derive(Debug)]
+pub(in crate::bench) struct StageMonitor {
+    pollers: Arc<StagePollers>,
+}
+
+/// What the polling threads share with the run. The lock is never held during I/O.
+#[derive(Debug)]
+pub(in crate::bench) struct StagePollers {
+    clock: CommonClock,
+    state: Mutex<PollState>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct PollState {
+    brokers: Vec<BrokerHistory>,
+    has_measured: bool,
+    load_ended_s: Option<f64>,
+}
+
+impl StageMonitor {
+    /// Starts polling the local brokers. Remote brokers are added to [`Self::pollers`] as they are discovered.
+    pub(in crate::bench) fn start(local: Vec<anyhow::Result<AdminEndpoint>>) -> Self {
+        let pollers = Arc::new(StagePollers {
+            clock: CommonClock::new(0),
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        });
+        for (id, endpoint) in (1..).zip(local) {
+            pollers.add(id, endpoint.as_ref(), None);
+        }
+        Self { pollers }
+    }
+
+    pub(in crate::bench) fn pollers(&self) -> Arc<StagePollers> {
+        Arc::clone(&self.pollers)
+    }
+
+    pub(in crate::bench) fn phase_started(&self, phase: Phase) {
+        self.pollers.lock().has_measured |= phase >= Phase::Measure;
+        if phase > Phase::Drain {
+            self.pollers.end_load();
+        }
+    }
+
+    /// Waits for the last readings, until [`FINISH_TIMEOUT`] after the load.
+    pub(in crate::bench) fn finish(&self) {
+        let end_s = self.pollers.end_load();
+        let is_pending = |state: &mut PollState| {
+            state.has_measured && state.brokers.iter().any(|broker| broker.awaits_reading(end_s))
+        };
+        drop(self.pollers.changed.wait_timeout_while(
+            self.pollers.lock(),
+            self.pollers.time_left(end_s),
+            is_pending,
+        ));
+    }
+
+    /// Adds the containers and the attribution to a report that already describes the cluster.
+    pub(in crate::bench) fn annotate(&self, report: &mut RunReport, plan: &Plan, intervals: &[Interval]) {
+        let state = self.pollers.lock();
+        let brokers = &state.brokers;
+        let is_foreign = report.remote.as_ref().is_some_and(|cluster| cluster.versions().is_none());
+        let Some(last) = intervals.last().filter(|_| !brokers.is_empty()) else { return };
+        let replicas = report.remote.as_ref().and_then(|cluster| cluster.topic.replication_factor);
+        let is_replicated = brokers.len() > 1 && replicas.unwrap_or(plan.replication.into()) != 1;
+        let start_s = report.started_unix_ms as f64 / 1e3;
+        let load = LoadContext {
+            start_s,
+            end_s: start_s + (last.start.as_secs_f64() + last.length.as_secs_f64()),
+            waits_for_followers: plan.acks == Acks::All && is_replicated,
+            in_flight_max: (plan.depth * plan.producers.div_ceil(brokers.len())) as f64,
+            client_delay_s: plan.linger.saturating_add(plan.rtt).as_secs_f64(),
+        };
+        report.broker.containers =
+            brokers.iter().filter_map(|broker| broker.container(start_s, load.end_s)).collect();
+        report.broker.containers.sort_by_key(|container| container.broker);
+        let peaks = worst(intervals.iter().filter_map(peak).collect(), |peak| peak);
+        report.attribution = (!is_foreign && plan.acks != Acks::None && !peaks.is_empty()).then(|| {
+            Attribution { intervals: peaks.into_iter().map(|peak| diagnose(peak, load, brokers)).collect() }
+        });
+    }
+}
+
+impl Drop for StageMonitor {
+    fn drop(&mut self) {
+        self.pollers.end_load();
+    }
+}
+
+impl StagePollers {
+    /// Starts polling a broker, or records why it has no endpoint. The thread is never joined, because a request to a
+    /// silent broker cannot be cancelled.
+    pub(in crate::bench) fn add(
+        self: &Arc<Self>,
+        id: i32,
+        endpoint: Result<&AdminEndpoint, &anyhow::Error>,
+        expected: Option<BrokerIdentity>,
+    ) {
+        let mut state = self.lock();
+        let (pollers, index) = (Arc::clone(self), state.brokers.len());
+        state.brokers.push(BrokerHistory::new(id));
+        let started = endpoint.cloned().map_err(sentence).and_then(|endpoint| {
+            let thread = std::thread::Builder::new().name("stages".to_string());
+            let spawned = thread.spawn(move || pollers.poll(index, &endpoint, expected.as_ref()));
+            spawned.map_err(|error| format!("cannot start a thread: {error}"))
+        });
+        if let Err(error) = started {
+            state.brokers[index].record_failure(error);
+        }
+    }
+
+    fn poll(&self, index: usize, endpoint: &AdminEndpoint, expected: Option<&BrokerIdentity>) {
+        loop {
+            let reading = self.read(endpoint, expected);
+            let mut state = self.lock();
+            match reading {
+                Ok(reading) => state.brokers[index].record(reading),
+                Err(error) => state.brokers[index].record_failure(sentence(&error)),
+            }
+            if !state.has_measured {
+                state.brokers[index].discard_warm_up();
+            }
+            let Some(end_s) = state.load_ended_s else {
+                drop(
+                    self.changed
+                        .wait_timeout_while(state, POLL_INTERVAL, |state| state.load_ended_s.is_none()),
+                );
+                continue;
+            };
+            if !state.brokers[index].awaits_reading(end_s) || self.time_left(end_s).is_zero() {
+                return self.changed.notify_all();
+            }
+            drop(state);
+            std::thread::sleep(FINAL_POLL_INTERVAL);
+        }
+    }
+
+    fn read(
+        &self,
+        endpoint: &AdminEndpoint,
+        expected: Option<&BrokerIdentity>,
+    ) -> anyhow::Result<StageReading> {
+        let requested_s = self.now_s();
+        let body = match endpoint.request("GET", "/stages") {
+            Err(error) if error.downcast_ref().is_some_and(AdminStatus::is_not_found) => {
+                bail!("this Ringlog version has no /stages endpoint")
+            }
+            body => body?,
+        };
+        let received_s = self.now_s();
+        let page: StagesPage = serde_json::from_str(&body).context("invalid response to /stages")?;
+        if let Some(expected) = expected {
+            expected.verify(page.node_id, page.cluster_id.as_deref())?;
+        }
+        Ok(StageReading { requested_s, received_s, page })
+    }
+
+    /// Triggers the last readings, and returns when the load ended.
+    fn end_load(&self) -> f64 {
+        let end_s = *self.lock().load_ended_s.get_or_insert(self.now_s());
+        self.changed.notify_all();
+        end_s
+    }
+
+    fn time_left(&self, load_ended_s: f64) -> Duration {
+        FINISH_TIMEOUT.saturating_sub(Duration::from_secs_f64((self.now_s() - load_ended_s).max(0.0)))
+    }
+
+    fn now_s(&self) -> f64 {
+        self.clock.common_ns(now_ns()) as f64 / 1e9
+    }
+
+    fn lock(&self) -> MutexGuard<'_, PollState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn peak(interval: &Interval) -> Option<LatencyPeak> {
+    let response = interval.latency.produce_response.as_ref().filter(|samples| !samples.is_empty())?;
+    Some(LatencyPeak {
+        start_s: interval.start.as_secs_f64(),
+        length_s: interval.length.as_secs_f64(),
+        response_max_us: response.max() as f64 / 1e3,
+        service_max_us: interval
+            .latency
+            .produce_service
+            .as_ref()
+            .map_or(0.0, |samples| samples.max() as f64 / 1e3),
+    })
+}

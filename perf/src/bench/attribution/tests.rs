@@ -1,0 +1,217 @@
+//! Scripted `/stages` pages on a fake clock, from readings to a diagnosis.
+
+use serde_json::{Value, json};
+
+use super::diagnosis::{LoadContext, diagnose};
+use super::history::{BrokerHistory, EvidenceWindow, SPANS_MAX};
+use super::reading::StageReading;
+use crate::report::attribution::LatencyCause::{
+    self, CpuThrottling, Disk, Queueing, Replication, Unexplained,
+};
+use crate::report::attribution::LatencyPeak;
+
+const LOAD: LoadContext = LoadContext {
+    start_s: 0.0,
+    end_s: 20.0,
+    waits_for_followers: true,
+    in_flight_max: 10.0,
+    client_delay_s: 0.0,
+};
+
+/// The clients saw 800 ms between second 10 and second 11.
+const PEAK: LatencyPeak =
+    LatencyPeak { start_s: 10.0, length_s: 1.0, response_max_us: 8e5, service_max_us: 8e5 };
+
+struct ScriptedBroker {
+    page: Value,
+    responds: bool,
+}
+
+impl ScriptedBroker {
+    /// Adds requests that spent `ms` in each of `stages`.
+    fn serve(&mut self, count: u64, ms: u64, stages: &[&str]) {
+        for stage in stages {
+            add_count(&mut self.page["produce_us"][stage][(ms * 1000).to_string()], count);
+        }
+    }
+
+    fn add_to_core(&mut self, counter: &str, seconds: f64) {
+        add_seconds(&mut self.page["cores"][0][counter], seconds);
+    }
+
+    /// Throttles all five periods since the last reading.
+    fn throttle(&mut self, pause_s: f64) {
+        let cgroup = &mut self.page["cgroup"];
+        cgroup["cpu_limit"] = json!(0.1);
+        add_count(&mut cgroup["periods"], 5);
+        add_count(&mut cgroup["throttled_periods"], 5);
+        add_seconds(&mut cgroup["throttled_s"], 5.0 * pause_s);
+    }
+}
+
+fn add_count(counter: &mut Value, count: u64) {
+    *counter = json!(counter.as_u64().unwrap_or(0) + count);
+}
+
+fn add_seconds(counter: &mut Value, seconds: f64) {
+    *counter = json!(counter.as_f64().unwrap() + seconds);
+}
+
+/// Reads a lightly loaded broker twice a second. `script` gets the time of each reading.
+fn history_of(id: i32, readings: usize, script: impl Fn(f64, &mut ScriptedBroker)) -> BrokerHistory {
+    let page = json!({
+        "node_id": id, "incarnation": 1, "quota_throttled_requests": 0,
+        "cores": [{ "age_s": 0.1, "clock_s": 0, "busy_s": 0, "stalled_s": 0 }],
+        "cgroup": { "periods": 0, "throttled_periods": 0, "throttled_s": 0 },
+    });
+    let (mut broker, mut history) = (ScriptedBroker { page, responds: true }, BrokerHistory::new(id));
+    for now in (0..readings).map(|reading| reading as f64 / 2.0) {
+        broker.serve(100, 1, &["flush", "total"]);
+        broker.add_to_core("clock_s", 0.5);
+        broker.add_to_core("busy_s", 0.05);
+        script(now, &mut broker);
+        if broker.responds {
+            let page = serde_json::from_value(broker.page.clone()).unwrap();
+            history.record(StageReading { requested_s: now, received_s: now, page });
+        } else {
+            history.record_failure("connection refused".to_string());
+        }
+    }
+    history
+}
+
+fn history(id: i32, script: impl Fn(f64, &mut ScriptedBroker)) -> BrokerHistory {
+    history_of(id, 44, script)
+}
+
+fn healthy(id: i32) -> BrokerHistory {
+    history(id, |_, _| {})
+}
+
+/// A script with one request of 780 ms that is first seen at `at`.
+fn slow(at: f64, stage: &'static str) -> impl Fn(f64, &mut ScriptedBroker) {
+    move |now, broker| broker.serve(u64::from(now == at), 780, &[stage, "total"])
+}
+
+fn paused(now: f64, broker: &mut ScriptedBroker) {
+    broker.add_to_core("stalled_s", if now == 10.5 { 0.6 } else { 0.0 });
+}
+
+#[track_caller]
+fn assert_cause(brokers: &[BrokerHistory], cause: LatencyCause, broker: Option<i32>, evidence: &str) {
+    let found = diagnose(PEAK, LOAD, brokers);
+    assert!((found.cause, found.broker) == (cause, broker) && found.evidence.contains(evidence), "{found:?}");
+}
+
+#[test]
+fn the_longest_stage_of_the_slowest_broker_is_the_cause() {
+    // A request that spans cores records its wait for followers only in `total`.
+    let stages = [
+        ("journal", Disk),
+        ("flush", Disk),
+        ("parse", Queueing),
+        ("append", Queueing),
+        ("commit", Queueing),
+        ("acknowledge", Replication),
+        ("total", Replication),
+    ];
+    for (stage, cause) in stages {
+        assert_cause(&[healthy(1), history(2, slow(10.5, stage))], cause, Some(2), "780 ms");
+    }
+    let unreplicated = LoadContext { waits_for_followers: false, ..LOAD };
+    assert_eq!(diagnose(PEAK, unreplicated, &[history(1, slow(10.5, "acknowledge"))]).cause, Queueing);
+}
+
+#[test]
+fn a_delay_outside_the_brokers_is_unexplained() {
+    for at in [8.0, 13.0] {
+        assert_cause(&[history(1, slow(at, "flush"))], Unexplained, None, "check the network");
+    }
+    let too_short = history(1, |_, broker| broker.serve(1, 300, &["flush", "total"]));
+    assert_cause(&[too_short], Unexplained, None, "more than 300 ms");
+    let quota = history(1, |_, broker| add_count(&mut broker.page["quota_throttled_requests"], 1));
+    assert_cause(&[quota], Unexplained, None, "client quota");
+}
+
+#[test]
+fn the_last_interval_includes_responses_after_the_measurement() {
+    let brokers = [history(1, slow(12.0, "flush"))];
+    assert_eq!(diagnose(PEAK, LOAD, &brokers).cause, Unexplained);
+    assert_eq!(diagnose(PEAK, LoadContext { end_s: 11.0, ..LOAD }, &brokers).cause, Disk);
+}
+
+#[test]
+fn a_flush_is_not_blamed_for_throttling_or_a_pause() {
+    let flushing = |also: fn(f64, &mut ScriptedBroker)| {
+        [history(1, |now, broker| {
+            slow(10.5, "flush")(now, broker);
+            also(now, broker);
+        })]
+    };
+    assert_cause(&flushing(|_, broker| broker.throttle(0.09)), CpuThrottling, Some(1), "CPU quota");
+    assert_cause(&flushing(|_, broker| broker.throttle(0.03)), Disk, Some(1), "flushes");
+    assert_cause(&flushing(paused), Unexplained, Some(1), "paused");
+}
+
+#[test]
+fn a_wait_for_replication_is_traced_to_the_follower() {
+    let with = |follower: fn(f64, &mut ScriptedBroker)| {
+        [history(1, slow(10.5, "acknowledge")), healthy(2), history(3, follower)]
+    };
+    assert_cause(&with(paused), Replication, Some(3), "broker 3 was paused");
+    assert_cause(&with(|_, broker| broker.throttle(0.09)), CpuThrottling, Some(3), "waiting for followers");
+    assert_cause(&with(|_, broker| broker.serve(1, 700, &["flush", "total"])), Disk, Some(3), "700 ms");
+    assert_cause(
+        &with(|now, broker| broker.responds = now < 10.0),
+        Replication,
+        Some(3),
+        "stopped responding",
+    );
+    assert_cause(&with(|now, broker| broker.responds = now < 3.0), Replication, Some(1), "followers");
+    assert_cause(&with(|_, broker| broker.responds = false), Replication, Some(1), "followers");
+}
+
+#[test]
+fn overload_is_found_although_no_request_is_slow() {
+    assert_cause(&[history(1, |_, broker| broker.throttle(0.09))], CpuThrottling, Some(1), "CPU quota");
+    let busy = [healthy(1), history(2, |_, broker| broker.add_to_core("busy_s", 0.44))];
+    assert_cause(&busy, Queueing, Some(2), "busy");
+    assert_eq!(diagnose(PEAK, LoadContext { client_delay_s: 0.7, ..LOAD }, &busy).cause, Unexplained);
+
+    let queued = LatencyPeak { service_max_us: 5e4, ..PEAK };
+    let full = [history(1, |_, broker| broker.serve(100, 50, &["flush", "total"]))];
+    assert_eq!(diagnose(queued, LOAD, &full).cause, Disk);
+    assert_eq!(diagnose(PEAK, LOAD, &full).cause, Unexplained);
+    assert_eq!(diagnose(queued, LOAD, &[healthy(1)]).cause, Unexplained);
+}
+
+#[test]
+fn missing_metrics_are_named_and_explain_nothing() {
+    let with = |script: fn(f64, &mut ScriptedBroker)| {
+        let second = history(2, |now, broker| {
+            slow(10.5, "flush")(now, broker);
+            script(now, broker);
+        });
+        [healthy(1), second]
+    };
+    assert_cause(&with(|_, b| b.responds = false), Unexplained, None, "broker 2: connection refused");
+    assert_cause(&with(|now, b| b.responds = now > 12.0), Unexplained, None, "do not cover");
+    assert_cause(&with(|now, b| b.responds = !(2.5..18.0).contains(&now)), Unexplained, None, "for 16 s");
+    let restarted = with(|now, broker| broker.page["incarnation"] = json!(u8::from(now > 10.0)));
+    assert_cause(&restarted, Unexplained, Some(2), "broker 2 restarted");
+}
+
+#[test]
+fn a_long_run_keeps_its_peaks_and_counts_in_bounded_memory() {
+    let history = history_of(1, 3 * SPANS_MAX + 1, |now, broker| {
+        slow(10.5, "flush")(now, broker);
+        broker.throttle(0.001);
+    });
+    let all = EvidenceWindow { start_s: 0.0, end_s: f64::MAX, reading_gap_max_s: 1.0 };
+    assert_eq!(history.spans(all).count(), SPANS_MAX);
+    assert!(history.spans(all).all(|span| span.end_s - span.start_s < 3.0));
+    let container = history.container(0.0, f64::MAX).expect("a limit");
+    assert_eq!((container.cpu_limit, container.throttled_periods), (Some(0.1), 15 * SPANS_MAX as u64));
+    assert_cause(&[history], Disk, Some(1), "780 ms");
+    assert_eq!(healthy(1).container(0.0, f64::MAX), None);
+}

@@ -1,0 +1,62 @@
+//! The cgroup limits of a Ringlog broker, and its CPU throttling during the measurement.
+
+use serde::{Deserialize, Serialize};
+
+use super::units;
+
+/// With this share of periods throttled, the quota can determine p99.
+const THROTTLED_SHARE_NOTED: f64 = 0.01;
+
+/// One broker's container. If a limit changed during the run, this is its lowest value.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct BrokerContainer {
+    /// The node ID.
+    pub broker: i32,
+    /// The CPU quota, in CPUs.
+    pub cpu_limit: Option<f64>,
+    /// The memory limit.
+    pub memory_limit_bytes: Option<u64>,
+    /// Quota periods in which the container was runnable.
+    pub periods: u64,
+    /// Periods in which it used up its quota.
+    pub throttled_periods: u64,
+    /// The time for which it was throttled, summed over CPUs.
+    pub throttled_s: f64,
+}
+
+impl BrokerContainer {
+    pub(super) fn cpus(&self) -> Option<String> {
+        let unit = if self.cpu_limit? == 1.0 { "CPU" } else { "CPUs" };
+        Some(format!("{} {unit}", units::significant_trimmed(self.cpu_limit?)))
+    }
+
+    /// For example `125 of 126 periods`.
+    pub(super) fn throttling(&self) -> Option<String> {
+        let (throttled, all) = (units::grouped(self.throttled_periods), units::grouped(self.periods));
+        (self.periods > 0).then(|| format!("{throttled} of {all} periods"))
+    }
+
+    pub(super) fn sentence(&self) -> String {
+        let parts = [
+            self.cpus().map(|cpus| format!("limited to {cpus}")),
+            self.memory_limit_bytes.map(|bytes| format!("memory limit {}", units::bytes(bytes))),
+            self.throttling().map(|periods| format!("throttled in {periods}")),
+        ];
+        let parts: Vec<String> = parts.into_iter().flatten().collect();
+        format!("container of broker {}: {}", self.broker, parts.join(" · "))
+    }
+
+    /// A warning about the most throttled broker, which can look idle by its CPU use.
+    pub(super) fn caveat(containers: &[BrokerContainer]) -> Option<String> {
+        let shares =
+            containers.iter().map(|c| (c.throttled_periods as f64 / c.periods.max(1) as f64, c.broker));
+        let (share, broker) = shares.max_by(|a, b| a.0.total_cmp(&b.0))?;
+        (share >= THROTTLED_SHARE_NOTED).then(|| {
+            format!(
+                "broker {broker} reached its container's CPU limit in {} of the quota periods; raise the limit to \
+                 measure the broker itself",
+                units::percent(share)
+            )
+        })
+    }
+}
