@@ -11,6 +11,9 @@ use super::span::Span;
 use super::verdict::ReadEnd;
 use crate::load::stamp::Stamp;
 
+/// A partition counts as unavailable after this long without a successful Fetch response. An idle one has two per second.
+const UNAVAILABLE_NS: u64 = 5_000_000_000;
+
 /// Identifies one consumer's ownership of one partition, from assignment to revocation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SessionId(usize);
@@ -27,6 +30,8 @@ struct Session {
     revoked: bool,
     /// The scheduled time of the last record read.
     position_ns: u64,
+    /// The time of the last successful Fetch response.
+    served_ns: u64,
 }
 
 /// Collects what the consumers of one thread read.
@@ -92,7 +97,13 @@ impl Checker {
             passes: Vec::new(),
             end: ReadEnd::Interrupted,
         };
-        self.sessions.push(Session { evidence, current: Span::at(offset), revoked: false, position_ns: 0 });
+        self.sessions.push(Session {
+            evidence,
+            current: Span::at(offset),
+            revoked: false,
+            position_ns: 0,
+            served_ns: 0,
+        });
         SessionId(self.sessions.len() - 1)
     }
 
@@ -115,6 +126,11 @@ impl Checker {
             _ => span.corrupt += 1,
         }
         None
+    }
+
+    /// Notes a Fetch response without an error, even an empty one.
+    pub fn served(&mut self, session: SessionId, now_ns: u64) {
+        self.sessions[session.0].served_ns = now_ns;
     }
 
     /// Counts an unreadable batch. Its records will also count as lost.
@@ -215,7 +231,9 @@ impl Checker {
         let snapshot = |session: &Session| {
             let mut evidence = session.evidence.clone();
             evidence.spans.push(session.current.clone());
-            if !session.revoked {
+            // Only a leader that responds shows that it lacks the remaining records.
+            let is_unavailable = end == ReadEnd::Stalled && self.now_ns > session.served_ns + UNAVAILABLE_NS;
+            if !session.revoked && !is_unavailable {
                 evidence.end = end;
             }
             evidence

@@ -228,6 +228,7 @@ fn deleted_records_are_lost_unless_the_topic_settings_explain_them() {
         stream.checker.set_time(MINUTE_NS);
         stream.checker.skip_to(stream.session, 3);
         stream.read(4..10);
+        stream.checker.served(stream.session, MINUTE_NS);
         let found = stream.counts(end);
         assert_eq!((found.expired, found.lost), expired_and_lost, "{setting}");
     }
@@ -275,6 +276,18 @@ fn an_interrupted_read_finds_gaps_and_leaves_the_rest_unchecked() {
     let verdict = stream.evidence(ReadEnd::Interrupted).verdict(false);
     assert_eq!((verdict.total.lost, verdict.total.unchecked, verdict.read_back_lost), (2, 6, None));
     assert_eq!(stream.evidence(ReadEnd::Stalled).verdict(true).read_back_lost, Some(8));
+}
+
+#[test]
+fn records_of_an_unavailable_partition_are_unchecked_rather_than_lost() {
+    for (served_ns, lost_and_unchecked) in [(0, (1, 6)), (MINUTE_NS, (7, 0))] {
+        let mut stream = SingleStream::new(TAIL);
+        stream.read([0, 1, 3]);
+        stream.checker.served(stream.session, served_ns);
+        stream.checker.set_time(MINUTE_NS);
+        let found = stream.counts(ReadEnd::Stalled);
+        assert_eq!((found.lost, found.unchecked), lost_and_unchecked);
+    }
 }
 
 #[test]

@@ -38,7 +38,7 @@ use super::socket::{Socket, SocketError};
 pub(super) const COORDINATOR: usize = usize::MAX;
 
 /// The first request timeout after the load. A consumer must leave a hung broker before the run stops waiting for
-/// progress, or the records that it has not read count as lost.
+/// progress, or the records that it has not read remain unchecked.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]

@@ -34,6 +34,7 @@ impl RecordReader<'_> {
         position: &mut Position,
         tally: &mut RunCounters,
     ) {
+        tally.checker.served(position.session, self.run.stamp_ns(self.received_ns));
         while let Some(header) = BatchHeader::peek(bytes) {
             let Some(total) = header.total_bytes() else {
                 tally.checker.corrupt_batch(position.session);
