@@ -87,7 +87,7 @@ impl ConsumerLag {
     pub(super) fn sentence(&self) -> String {
         let [max, end] = [self.max_records, self.end_records].map(units::grouped);
         format!(
-            "{} at the start · {end} at the end · peak {max}",
+            "{} at the start · {end} at the end · highest sample {max}",
             units::counted(self.start_records, "record")
         )
     }

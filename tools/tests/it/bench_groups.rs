@@ -134,7 +134,7 @@ fn share_groups_accept_every_record_and_count_redeliveries() {
 }
 
 #[test]
-fn slow_queue_workers_build_up_lag() {
+fn the_lag_of_a_queue_is_what_its_workers_have_not_processed() {
     let dir = directory();
     let (_broker, address) = start_broker();
     let out = dir.path().join("share");

@@ -44,14 +44,23 @@ impl AcceptedRecords {
     }
 }
 
+/// Records of one partition whose processing ends at the same time.
+#[derive(Debug)]
+struct Completion {
+    done_ns: u64,
+    flat: usize,
+    records: u64,
+    bytes: u64,
+}
+
 #[derive(Debug)]
 pub(super) struct QueueWorker {
     group: ReaderGroup,
     settings: QueueSettings,
     /// When it will have processed all records that it has received.
     free_ns: u64,
-    /// The completion time and size of each record that has not been counted yet: at most one fetch per leader.
-    in_progress: VecDeque<(u64, u64)>,
+    /// The records that have not been counted yet: at most one fetch per leader.
+    in_progress: VecDeque<Completion>,
     /// Grows by the release fraction with each first delivery, and a release costs 1.
     release_credit: f64,
 }
@@ -67,15 +76,25 @@ impl QueueWorker {
 
     /// When [`QueueWorker::count_processed`] should be called next.
     pub(super) fn next_due_ns(&self) -> Option<u64> {
-        self.in_progress.front().map(|(done_ns, _)| done_ns.next_multiple_of(COUNT_INTERVAL_NS))
+        self.in_progress.front().map(|first| first.done_ns.next_multiple_of(COUNT_INTERVAL_NS))
     }
 
     /// Adds the records whose processing has ended to the throughput.
     pub(super) fn count_processed(&mut self, now_ns: u64, tally: &mut RunCounters) {
-        while let Some(&(done_ns, bytes_out)) = self.in_progress.front().filter(|(at_ns, _)| *at_ns <= now_ns)
-        {
+        while let Some(first) = self.in_progress.front().filter(|first| first.done_ns <= now_ns) {
+            let counts = Counts { records_out: first.records, bytes_out: first.bytes, ..Counts::default() };
+            tally.recorder.count_records(first.flat, first.done_ns, counts);
             self.in_progress.pop_front();
-            tally.recorder.count(done_ns, Counts { records_out: 1, bytes_out, ..Counts::default() });
+        }
+    }
+
+    fn complete_when_free(&mut self, flat: usize, bytes: u64) {
+        match self.in_progress.back_mut() {
+            Some(last) if (last.done_ns, last.flat) == (self.free_ns, flat) => {
+                last.records += 1;
+                last.bytes += bytes;
+            }
+            _ => self.in_progress.push_back(Completion { done_ns: self.free_ns, flat, records: 1, bytes }),
         }
     }
 
@@ -104,9 +123,12 @@ impl QueueWorker {
             }
             if let Some(planned_ns) = stamp.map(|stamp| run.local_ns(stamp.planned_ns)) {
                 tally.recorder.latency(LatencyKind::EndToEnd, planned_ns, planned_ns, began_ns);
+            } else {
+                // Records of other clients were never part of the lag.
+                tally.recorder.correct_lag(received_ns, 1);
             }
             let bytes = value.len() + record.key.map_or(0, <[u8]>::len);
-            self.in_progress.push_back((self.free_ns, bytes as u64));
+            self.complete_when_free(flat, bytes as u64);
             offsets.insert(offset..offset.saturating_add(1));
             Ok(AcknowledgeType::Accept)
         };

@@ -212,6 +212,10 @@ impl Member {
             _ => match self.protocol.receive(request, &frame, &run.topics, measuring, now_ns)? {
                 ProtocolEvent::Assigned(target) => {
                     self.reassign(target, positions, tally, now_ns);
+                    if !self.revoked.is_empty() {
+                        // With KIP-848, a member that only gives up partitions does not pause.
+                        tally.recorder.rebalanced(now_ns, now_ns);
+                    }
                     ErrorCode::None
                 }
                 ProtocolEvent::Status(code) => code,

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -30,6 +30,9 @@ const UNAWARE: Duration = Duration::from_millis(90);
 
 /// Batches that the others take meanwhile.
 const MEANWHILE: usize = 20;
+
+/// A load of this duration ends as soon as it has reported a leader change.
+const UNTIL_LEADER_CHANGE: Duration = Duration::from_secs(60);
 
 const NODES: usize = 3;
 
@@ -323,8 +326,14 @@ fn failover(forgets: bool, change: impl FnOnce(&mut Plan)) -> (Outcome, u64) {
     plan.brokers = cluster.brokers().nodes.iter().map(SocketAddr::to_string).collect();
     (plan.partitions, plan.idempotence, plan.duration) = (6, true, Duration::from_secs(1));
     change(&mut plan);
-    let mut killer = None;
-    let outcome = run(&plan, &AtomicBool::new(false), &mut |progress| {
+    let (mut killer, stop) = (None, AtomicBool::new(false));
+    let outcome = run(&plan, &stop, &mut |progress| {
+        let mut events = progress.totals.iter().flat_map(|totals| totals.events.iter());
+        if plan.duration == UNTIL_LEADER_CHANGE
+            && events.any(|event| event.kind == ClusterEventKind::LeaderChange)
+        {
+            stop.store(true, Ordering::Relaxed);
+        }
         if progress.phase == Phase::Measure && !progress.elapsed.is_zero() && killer.is_none() {
             let cluster = cluster.clone();
             killer = Some(std::thread::spawn(move || cluster.kill(forgets)));
@@ -355,7 +364,7 @@ fn a_leader_that_dies_costs_a_pause_and_no_record() {
 #[test]
 fn two_threads_report_one_leader_change_from_the_dead_broker() {
     let (outcome, _) =
-        failover(false, |plan| (plan.keys, plan.threads, plan.duration) = (1_000, 2, 2 * plan.duration));
+        failover(false, |plan| (plan.keys, plan.threads, plan.duration) = (1_000, 2, UNTIL_LEADER_CHANGE));
     let changes = outcome.events.iter().filter(|event| event.kind == ClusterEventKind::LeaderChange);
     let changes: Vec<_> = changes.map(|event| (event.count, event.from.clone(), event.to.clone())).collect();
     assert_eq!(changes, [(2, [2].into(), [3].into())]);
