@@ -148,6 +148,7 @@ pub fn of_load(error: &LoadError) -> u8 {
         LoadError::Client(e) => of_client(e),
         LoadError::Socket(_)
         | LoadError::Silent
+        | LoadError::TransactionExpired
         | LoadError::Uncommitted
         | LoadError::Workers(_)
         | LoadError::Reported { is_connection: true, .. } => CONNECTION,

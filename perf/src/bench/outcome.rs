@@ -141,6 +141,8 @@ pub(super) fn failover(outcome: &Outcome, killed: Option<KilledBroker>) -> Optio
 pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterference>) -> Validity {
     let counts = outcome.measured.counts;
     let late_share = if counts.sends == 0 { 0.0 } else { counts.late_sends as f64 / counts.sends as f64 };
+    // A generator that stalls until the window ends has no late sends within it.
+    let late_share = late_share.max(outcome.records_missed as f64 / outcome.records_planned.max(1) as f64);
     let open = plan.pace.is_open() && plan.mode.produces();
     let achieved_share = match outcome.records_planned {
         planned if open && planned > 0 => counts.records_in as f64 / planned as f64,
@@ -156,6 +158,8 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
     if !kept_up(achieved_share) && !outcome.interrupted && outcome.missing_workers.is_empty() {
         let why = if achieved_share < 1.0 && is_saturated(outcome) {
             "the load generator was saturated"
+        } else if achieved_share < 1.0 && was_late {
+            "the late sends may account for this"
         } else if achieved_share < 1.0 {
             "the broker could not keep up"
         } else {

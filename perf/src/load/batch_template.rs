@@ -164,6 +164,7 @@ impl BatchTemplate {
     }
 
     /// Records in it.
+    #[cfg(test)]
     pub(super) fn count(&self) -> usize {
         self.count
     }

@@ -2,21 +2,27 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::mpsc::{Receiver, sync_channel};
 
 use super::LoadError;
 use super::access::ConnectionConfig;
 use super::client::{Client, ClientError};
 use super::coordinator;
+use super::login::SaslSession;
 use super::plan::Plan;
 use super::producer::Producer;
 use super::run::RunContext;
 use super::setup::producer_identity;
-use super::socket::Socket;
-use super::stream::is_hang_up;
+use super::stream::{Stream, is_hang_up};
 use super::transaction::Transactor;
 
 /// Concurrent connection attempts. Kafka's listen backlog is 50, and overflowing it costs a second per connection.
 const CONCURRENCY: usize = 16;
+
+/// How long connecting may take before the broker counts as silent, and the allowance for each handshake. The read-back
+/// must turn to other leaders before the run stops waiting for progress.
+const OVERDUE_NS: u64 = 4_000_000_000;
+const HANDSHAKE_NS: u64 = 200_000_000;
 
 /// Creates the producers with these global indexes. They have their producer IDs, but no connections to leaders.
 pub(super) fn producers(run: &RunContext, indexes: &[usize]) -> Result<Vec<Producer>, LoadError> {
@@ -53,23 +59,59 @@ fn producer_ids(plan: &Plan, count: usize) -> Result<Vec<(i64, i16)>, ClientErro
     })
 }
 
-/// Opens `count` connections to one broker.
-pub(super) fn sockets(
+/// An established, authenticated connection.
+pub(super) type Connection = (Stream, Option<SaslSession>);
+
+/// Opens `count` connections to one broker (blocking).
+pub(super) fn open(
     address: &str,
     access: &ConnectionConfig,
     count: usize,
-    frame_bytes_max: usize,
-) -> Result<Vec<Socket>, ClientError> {
+) -> Result<Vec<Connection>, ClientError> {
+    // Waiting for the ApiVersions response shows that the broker is alive, and keeps its listen backlog from overflowing.
+    let open = |_| Client::connect(address, access).map(Client::into_parts);
     if count <= CONCURRENCY {
-        return (0..count).map(|_| Socket::connect(address, access, frame_bytes_max)).collect();
+        return (0..count).map(open).collect();
     }
-    // Waiting for the ApiVersions response keeps the broker's listen backlog from overflowing.
-    let open = |_| {
-        Client::connect(address, access).map(Client::into_parts).map_err(|error| explain_limit(error, count))
-    };
-    let streams = in_parallel(count, |share| share.map(open).collect())?;
-    let failed = |source| ClientError::Connect { address: address.to_owned(), source };
-    streams.into_iter().map(|parts| Socket::of(parts, frame_bytes_max).map_err(failed)).collect()
+    in_parallel(count, |share| share.map(open).collect()).map_err(|error| explain_limit(error, count))
+}
+
+/// Connections to one broker that another thread is opening.
+#[derive(Debug)]
+pub(super) struct PendingConnections {
+    result: Receiver<Result<Vec<Connection>, ClientError>>,
+    overdue_ns: u64,
+}
+
+impl PendingConnections {
+    pub(super) fn start(
+        run: &RunContext,
+        node: usize,
+        count: usize,
+        now_ns: u64,
+    ) -> io::Result<PendingConnections> {
+        let (sender, result) = sync_channel(1);
+        let (address, access) = (run.leaders.address(node).to_owned(), run.plan.access.clone());
+        std::thread::Builder::new().name("connect".to_string()).spawn(move || {
+            // The receiver is gone if the run has ended.
+            let _ = sender.send(open(&address, &access, count));
+        })?;
+        let in_sequence = count.min(CONCURRENCY).max(count / CONCURRENCY) as u64;
+        Ok(PendingConnections { result, overdue_ns: now_ns + OVERDUE_NS + in_sequence * HANDSHAKE_NS })
+    }
+
+    pub(super) fn take_result(&self) -> Option<Result<Vec<Connection>, ClientError>> {
+        self.result.try_recv().ok()
+    }
+
+    /// Whether it is time to check for other leaders, which recurs for as long as the attempt lasts.
+    pub(super) fn take_overdue(&mut self, now_ns: u64) -> bool {
+        let is_overdue = now_ns >= self.overdue_ns;
+        if is_overdue {
+            self.overdue_ns = now_ns + OVERDUE_NS;
+        }
+        is_overdue
+    }
 }
 
 /// The bootstrap connection worked, so a failure among many connections points to a limit rather than to wrong settings.

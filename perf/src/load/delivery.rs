@@ -6,126 +6,22 @@
 //!
 //! A transactional batch is retried even with one broker: it may arrive before the previous transaction's markers.
 
-use std::collections::VecDeque;
 use std::io;
-use std::rc::Rc;
 use std::time::Duration;
 
-use wire::{ApiKey, ErrorCode, Message, Reader, Records, RequestHeader, ResponseHeader, produce};
+use wire::ErrorCode;
 
 use super::LoadError;
+use super::accumulator::Accumulator;
+use super::batch::Batch;
 use super::clock::now_ns;
+use super::completion::{acknowledge, count_failure, give_up, release, time_request};
 use super::coordinator::{BACKOFF_NS, is_passing};
-use super::interval::{Counts, LatencyKind};
 use super::plan::Acks;
-use super::produce_request::{self, BatchResult};
+use super::produce_connection::ProduceConnection;
 use super::run::{RunContext, RunCounters};
+use super::sequencer::Sequencer;
 use super::socket::{Socket, SocketError};
-use super::waiting::{Batch, WaitingBatches};
-
-/// Limits the full batches that all producers together queue for partitions without a leader. With the default of four
-/// producers, this is Kafka's `buffer.memory` for each.
-const WAITING_BYTES_MAX: usize = 128 << 20;
-
-/// When a producer that can retry gives up on a connection. A host that hangs or loses power never closes it.
-const REQUEST_TIMEOUT_NS: u64 = produce_request::TIMEOUT_MS as u64 * 1_000_000;
-
-/// A Produce request that awaits its response.
-#[derive(Debug)]
-struct InflightRequest {
-    correlation_id: i32,
-    sent_ns: u64,
-    /// At most one per partition, in ascending partition order.
-    batches: Vec<Batch>,
-}
-
-impl InflightRequest {
-    fn batch(&self, partition: usize) -> Option<&Batch> {
-        self.batches
-            .binary_search_by_key(&partition, |batch| batch.partition)
-            .ok()
-            .map(|at| &self.batches[at])
-    }
-}
-
-/// The connection to one leader.
-#[derive(Debug)]
-struct ProduceConnection {
-    socket: Socket,
-    inflight: VecDeque<InflightRequest>,
-    /// Since when it has been able to accept a request.
-    free_ns: u64,
-    correlation_id: i32,
-    /// In a closed loop, the position in the rotation over this leader's partitions.
-    turn: usize,
-}
-
-impl ProduceConnection {
-    fn deadline_ns(&self, run: &RunContext) -> u64 {
-        self.inflight
-            .front()
-            .filter(|_| can_fail_over(run))
-            .map_or(u64::MAX, |oldest| oldest.sent_ns + REQUEST_TIMEOUT_NS)
-    }
-
-    fn write(
-        &mut self,
-        run: &RunContext,
-        transactional_id: Option<&str>,
-        batches: &[Batch],
-    ) -> Result<(), SocketError> {
-        self.correlation_id = self.correlation_id.wrapping_add(1);
-        let header = RequestHeader {
-            api_key: ApiKey::Produce,
-            api_version: run.produce_version,
-            correlation_id: self.correlation_id,
-            client_id: Some(run.plan.access.client_id().into()),
-        };
-        let mut out = run.buffers.request.borrow_mut();
-        out.clear();
-        let records =
-            batches.iter().map(|b| (b.partition, Records::Splice { bytes: b.encoded().bytes().len() }));
-        produce_request::with_request(
-            &run.topics,
-            run.plan.acks.code(),
-            transactional_id,
-            records,
-            |request| {
-                header.frame(request, &mut out);
-            },
-        );
-        self.socket.send(|outgoing| {
-            outgoing.head.extend_from_slice(out.head());
-            let spliced = out.splices().iter().zip(batches);
-            outgoing.batches.extend(spliced.map(|(splice, batch)| (splice.at, Rc::clone(batch.encoded()))));
-        })
-    }
-
-    /// The oldest request with its results, if its response has been received.
-    fn take_response(
-        &mut self,
-        run: &RunContext,
-        now_ns: u64,
-    ) -> Result<Option<(InflightRequest, Vec<BatchResult>)>, LoadError> {
-        if !self.socket.is_idle() {
-            // The next frame may complete a re-authentication that blocks the connection.
-            self.free_ns = now_ns;
-        }
-        let Some(frame) = self.socket.frame()? else { return Ok(None) };
-        let mut reader = Reader::new(frame);
-        let header = ResponseHeader::decode(ApiKey::Produce, run.produce_version, &mut reader)?;
-        let request = self.inflight.front().filter(|request| request.correlation_id == header.correlation_id);
-        let request = request.ok_or(LoadError::Unexpected { what: "a Produce response out of order" })?;
-        let response = produce::Response::decode(run.produce_version, &mut reader)?;
-        let results =
-            produce_request::results(&run.topics, &response, request.batches.iter().map(|b| b.partition))?;
-        self.socket.drop_frame();
-        if self.inflight.len() == run.plan.depth {
-            self.free_ns = now_ns;
-        }
-        Ok(self.inflight.pop_front().map(|request| (request, results)))
-    }
-}
 
 /// One producer's connections and unacknowledged batches.
 #[derive(Debug)]
@@ -133,23 +29,37 @@ pub(super) struct Delivery {
     /// The producer's global index.
     producer: usize,
     transactional_id: Option<String>,
-    /// Queued batches are not retried before this time.
-    backoff_until_ns: u64,
+    /// Until when the cluster last held up sends in another way than through a busy connection.
+    resumed_ns: u64,
+    /// The version of `run.leaders` that the buffer is routed by.
+    leaders_version: u64,
     /// Indexed like the brokers in `run.leaders`.
     links: Vec<Option<Box<ProduceConnection>>>,
     one_way: Duration,
-    waiting: WaitingBatches,
+    pub(super) buffer: Accumulator,
+    pub(super) sequencer: Sequencer,
+}
+
+/// What a producer needs to know to decide whether to send a queued [`Batch`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NextBatch {
+    pub(super) partition: usize,
+    pub(super) plain_bytes: usize,
+    pub(super) ready_ns: u64,
+    pub(super) is_closed: bool,
 }
 
 impl Delivery {
-    pub(super) fn new(producer: usize, run: &RunContext) -> Delivery {
+    pub(super) fn new(producer: usize, run: &RunContext, identity: Option<(i64, i16)>) -> Delivery {
         Delivery {
             producer,
             transactional_id: run.plan.transaction.map(|_| run.transactional_id(producer)),
-            backoff_until_ns: 0,
+            resumed_ns: 0,
+            leaders_version: run.leaders.version(),
             links: Vec::new(),
             one_way: Duration::ZERO,
-            waiting: WaitingBatches::default(),
+            buffer: Accumulator::default(),
+            sequencer: Sequencer::new(identity),
         }
     }
 
@@ -158,10 +68,7 @@ impl Delivery {
         socket.delay(self.one_way);
         self.links.resize_with(self.links.len().max(node + 1), || None);
         // Producers start at different partitions, or all would fill the same one.
-        let turn = self.producer;
-        let link =
-            ProduceConnection { socket, inflight: VecDeque::new(), free_ns: 0, correlation_id: 0, turn };
-        self.links[node] = Some(Box::new(link));
+        self.links[node] = Some(Box::new(ProduceConnection::new(socket, self.producer, now_ns())));
     }
 
     fn link(&self, node: usize) -> Option<&ProduceConnection> {
@@ -172,9 +79,13 @@ impl Delivery {
         self.link(node).is_some()
     }
 
-    /// Notes that a leader change or a commit blocked sends until `now_ns`, so that they do not count as late.
+    /// Notes that the cluster held up sends until `now_ns`, so that they do not count as late.
     pub(super) fn resume(&mut self, now_ns: u64) {
-        self.links.iter_mut().flatten().for_each(|link| link.free_ns = link.free_ns.max(now_ns));
+        self.resumed_ns = self.resumed_ns.max(now_ns);
+    }
+
+    pub(super) fn resumed_ns(&self) -> u64 {
+        self.resumed_ns
     }
 
     /// Adds simulated latency in each direction.
@@ -185,57 +96,128 @@ impl Delivery {
 
     /// When [`Delivery::tick`] has work to do even without a socket event.
     pub(super) fn next_due_ns(&self, run: &RunContext) -> u64 {
-        let retry_ns = if self.waiting.len() > 0 { self.backoff_until_ns } else { u64::MAX };
         let timers =
             self.links.iter().flatten().map(|link| link.socket.next_due_ns().min(link.deadline_ns(run)));
-        timers.fold(retry_ns, u64::min)
+        timers.fold(self.buffer.expiry_ns(), u64::min)
     }
 
-    /// Serves delayed sockets, expires requests and sends queued batches.
+    /// Follows leader changes, serves delayed sockets and applies the timeouts.
     pub(super) fn tick(
         &mut self,
         run: &RunContext,
         tally: &mut RunCounters,
         now_ns: u64,
     ) -> Result<(), LoadError> {
-        let is_expired = |link: &ProduceConnection| link.deadline_ns(run) <= now_ns;
+        if self.leaders_version != run.leaders.version() {
+            self.leaders_version = run.leaders.version();
+            self.links.iter_mut().flatten().for_each(|link| link.held.clear());
+            self.buffer.route_all(|partition| run.leaders.of(partition));
+            self.resume(now_ns);
+        }
         for node in 0..self.links.len() {
-            if self.link(node).is_some_and(|link| link.socket.is_due(now_ns) || is_expired(link)) {
+            let Some(link) = self.link(node) else { continue };
+            let is_overdue = link.deadline_ns(run) <= now_ns;
+            let has_timed_out = link.timed_out_ns > 0;
+            if is_overdue || link.socket.is_due(now_ns) {
                 self.writable(node, run, tally, now_ns)?;
                 self.readable(node, run, tally)?;
             }
-            if self.link(node).is_some_and(is_expired) {
-                self.disconnect(node, run, tally, io::Error::from(io::ErrorKind::TimedOut).into())?;
+            if is_overdue || has_timed_out {
+                self.time_out(node, run, tally, now_ns)?;
             }
-            if self.waiting.len() > 0 && now_ns >= self.backoff_until_ns {
-                self.send_waiting(node, run, tally)?;
-            }
+        }
+        if self.buffer.expiry_ns() <= now_ns {
+            self.expire(run, tally, now_ns)?;
         }
         Ok(())
     }
 
-    /// The broker for a new batch of this partition. `None` while there is no leader or older batches must go first.
-    pub(super) fn route(&self, run: &RunContext, partition: usize) -> Option<usize> {
-        self.leader(run, partition).filter(|_| !self.waiting.holds(partition))
+    /// Looks for other leaders after a request timeout. Without idempotence, requests on a new connection to the same
+    /// broker could overtake the old ones, so the connection stays open until there is a new leader or the batch expires.
+    fn time_out(
+        &mut self,
+        node: usize,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        now_ns: u64,
+    ) -> Result<(), LoadError> {
+        let Some(link) = &mut self.links[node] else { return Ok(()) };
+        if link.deadline_ns(run) <= now_ns {
+            link.timed_out_ns = now_ns;
+            tally.lose_broker(run, node);
+        }
+        let Some(oldest) = link.inflight.front().filter(|_| link.timed_out_ns > 0) else { return Ok(()) };
+        let batch = &oldest.batches[0];
+        let has_moved =
+            !link.held.is_empty() || run.leaders.of(batch.partition).is_some_and(|leader| leader != node);
+        if run.plan.idempotence || has_moved || batch.expires_ns <= now_ns {
+            self.disconnect(node, run, tally, io::Error::from(io::ErrorKind::TimedOut).into())?;
+        }
+        Ok(())
     }
 
-    /// The partition's leader, unless a batch that is in flight to a former leader could be overtaken.
-    fn leader(&self, run: &RunContext, partition: usize) -> Option<usize> {
-        let leader = run.leaders.of(partition)?;
-        let is_pending = |link: &ProduceConnection| {
-            let mut earlier =
-                link.inflight.iter().take_while(|sent| run.leaders.were_missed(partition, sent.sent_ns));
-            earlier.any(|sent| sent.batch(partition).is_some())
-        };
-        let mut others =
-            (0..self.links.len()).filter(|node| *node != leader).filter_map(|node| self.link(node));
-        (!others.any(is_pending)).then_some(leader)
+    fn expire(&mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64) -> Result<(), LoadError> {
+        let expired = self.buffer.take_expired(now_ns);
+        let fails_transaction = self.transactional_id.is_some() && !expired.is_empty();
+        for batch in expired {
+            self.sequencer.on_failure(&batch);
+            give_up(batch, self.producer, run, now_ns, tally);
+        }
+        if fails_transaction { Err(LoadError::TransactionExpired) } else { Ok(()) }
+    }
+
+    /// The broker whose response must arrive before a batch goes to `leader`. A batch must not overtake one that is in
+    /// flight to a former leader. A retry waits for later batches too, which will be rejected and return to the queue.
+    pub(super) fn blocker(
+        &self,
+        run: &RunContext,
+        leader: usize,
+        partition: usize,
+        retry: Option<&Batch>,
+    ) -> Option<usize> {
+        if retry.is_none() && !run.leaders.were_missed(partition, 1) {
+            return None;
+        }
+        (0..self.links.len()).find(|&node| {
+            let requests = self.link(node).into_iter().flat_map(|link| &link.inflight);
+            let mut sent = requests
+                .take_while(|request| retry.is_some() || run.leaders.were_missed(partition, request.sent_ns))
+                .filter_map(|request| request.batch(partition));
+            sent.any(|sent| {
+                node != leader || retry.is_some_and(|retry| sent.first_sequence > retry.first_sequence)
+            })
+        })
+    }
+
+    /// The next queued batch that may be sent to a broker.
+    pub(super) fn next_for(&mut self, run: &RunContext, node: usize) -> Option<NextBatch> {
+        loop {
+            let batch = self.buffer.next_for(node)?;
+            let &Batch { partition, plain_bytes, ready_ns, is_closed, .. } = batch;
+            let Some(blocker) = self.blocker(run, node, partition, batch.was_sent().then_some(batch)) else {
+                return Some(NextBatch { partition, plain_bytes, ready_ns, is_closed });
+            };
+            self.buffer.route(partition, None);
+            self.links[blocker].as_mut().expect("it has a request in flight").held.push(partition);
+        }
+    }
+
+    fn release_held(&mut self, run: &RunContext, held: Vec<usize>, now_ns: u64) {
+        for partition in held {
+            self.buffer.route(partition, run.leaders.of(partition));
+            self.resume(now_ns);
+        }
+    }
+
+    pub(super) fn backoff_until_ns(&self, node: usize) -> u64 {
+        self.link(node).map_or(0, |link| link.backoff_until_ns)
     }
 
     /// Since when the connection to a broker has been able to accept a request; `None` while it cannot.
     pub(super) fn free_since(&self, run: &RunContext, node: usize) -> Option<u64> {
         let link = self.link(node)?;
-        (link.inflight.len() < run.plan.depth && link.socket.is_idle()).then_some(link.free_ns)
+        (link.inflight.len() < run.plan.depth && link.socket.is_idle())
+            .then_some(link.free_ns.max(self.resumed_ns))
     }
 
     /// In a closed loop, the next of this leader's `partitions` in rotation.
@@ -245,15 +227,22 @@ impl Delivery {
         partitions[(link.turn - 1) % partitions.len()]
     }
 
-    /// Whether another full batch may be queued.
-    pub(super) fn can_queue(&self, run: &RunContext) -> bool {
-        let batches = WAITING_BYTES_MAX / run.plan.producers / run.plan.batch_bytes;
-        self.waiting.len() < batches.max(1)
+    /// Queues a new batch or a retry.
+    pub(super) fn queue(&mut self, run: &RunContext, batch: Batch) {
+        let leader = run.leaders.of(batch.partition);
+        self.buffer.insert(batch, leader);
     }
 
-    /// Queues a full batch until its partition has a leader.
-    pub(super) fn queue(&mut self, batch: Batch) {
-        self.waiting.put(batch);
+    /// Drops the batches that were never sent, as if their records had not been scheduled.
+    pub(super) fn discard_unsent(&mut self, run: &RunContext, tally: &mut RunCounters) {
+        for batch in self.buffer.take_all() {
+            if batch.was_sent() {
+                self.queue(run, batch);
+            } else {
+                tally.records_sent -= batch.records;
+                release(batch, run);
+            }
+        }
     }
 
     /// Sends batches of different partitions in one request. The connection must be free.
@@ -269,7 +258,8 @@ impl Delivery {
         let sent_ns = now_ns();
         let written = link.write(run, self.transactional_id.as_deref(), &batches);
         for batch in &mut batches {
-            if batch.sent_ns == 0 {
+            self.buffer.route(batch.partition, Some(node));
+            if !batch.was_sent() {
                 batch.sent_ns = sent_ns;
             }
             if !can_fail_over(run) && self.transactional_id.is_none() {
@@ -279,41 +269,9 @@ impl Delivery {
         if run.plan.acks == Acks::None {
             batches.into_iter().for_each(|batch| release(batch, run));
         } else {
-            link.inflight.push_back(InflightRequest {
-                correlation_id: link.correlation_id,
-                sent_ns,
-                batches,
-            });
+            link.await_response(batches, sent_ns);
         }
         written.or_else(|why| self.disconnect(node, run, tally, why))
-    }
-
-    fn send_waiting(
-        &mut self,
-        node: usize,
-        run: &RunContext,
-        tally: &mut RunCounters,
-    ) -> Result<(), LoadError> {
-        while self.free_since(run, node).is_some() {
-            let mut size = RequestSize::new(run);
-            let ready = self.waiting.firsts().filter(|(_, batch)| self.can_retry_on(node, run, batch));
-            let fitting = ready.take_while(|(_, batch)| size.try_add(batch.encoded().bytes().len()));
-            let positions: Vec<usize> = fitting.map(|(at, _)| at).collect();
-            if positions.is_empty() {
-                break;
-            }
-            let batches = positions.into_iter().rev().map(|at| self.waiting.take(at)).collect();
-            self.send(node, run, tally, batches)?;
-        }
-        Ok(())
-    }
-
-    fn can_retry_on(&self, node: usize, run: &RunContext, batch: &Batch) -> bool {
-        // Later batches in flight will be rejected too. They must be back in the queue first to keep their order.
-        let requests = self.links.iter().flatten().flat_map(|link| &link.inflight);
-        let mut inflight = requests.filter_map(|request| request.batch(batch.partition));
-        self.leader(run, batch.partition) == Some(node)
-            && !inflight.any(|sent| sent.first_sequence > batch.first_sequence)
     }
 
     /// Handles a failed connection.
@@ -331,12 +289,13 @@ impl Delivery {
         let now_ns = now_ns();
         for batch in link.inflight.into_iter().flat_map(|request| request.batches) {
             if run.plan.idempotence {
-                self.waiting.put(batch);
+                self.queue(run, batch);
             } else {
-                give_up(&batch, self.producer, run, now_ns, tally);
+                give_up(batch, self.producer, run, now_ns, tally);
             }
         }
-        tally.strays.extend(run.leaders.led(node).iter().map(|partition| (*partition, node)));
+        self.release_held(run, link.held, now_ns);
+        tally.lose_broker(run, node);
         Ok(())
     }
 
@@ -387,6 +346,10 @@ impl Delivery {
             while let Some(link) = &mut self.links[node]
                 && let Some((request, results)) = link.take_response(run, now_ns)?
             {
+                if !link.held.is_empty() {
+                    let held = std::mem::take(&mut link.held);
+                    self.release_held(run, held, now_ns);
+                }
                 if let Some(at) = results.iter().position(|result| !result.error.is_err()) {
                     time_request(&request.batches[at], now_ns, tally);
                 }
@@ -414,8 +377,11 @@ impl Delivery {
         now_ns: u64,
     ) -> Result<(), LoadError> {
         let code = batch.refused;
-        let follows_retry =
-            code == ErrorCode::OutOfOrderSequenceNumber && self.waiting.holds(batch.partition);
+        let follows_retry = code == ErrorCode::OutOfOrderSequenceNumber
+            && self
+                .buffer
+                .first(batch.partition)
+                .is_some_and(|first| first.first_sequence < batch.first_sequence);
         if run.leaders.are_several() && code.is_retriable() {
             tally.strays.push((batch.partition, node));
         }
@@ -424,28 +390,36 @@ impl Delivery {
                 return Err(LoadError::Transaction { code });
             }
             tally.retried(now_ns);
-            self.backoff_until_ns = now_ns + BACKOFF_NS;
-            self.waiting.put(batch);
+            if let Some(link) = &mut self.links[node] {
+                link.backoff_until_ns = link.backoff_until_ns.max(now_ns + BACKOFF_NS);
+            }
+            self.queue(run, batch);
         } else if can_fail_over(run) && (follows_retry || code.is_retriable()) {
-            self.waiting.put(batch);
+            self.queue(run, batch);
         } else {
-            count_failure(&batch, self.producer, tally);
-            release(batch, run);
+            self.sequencer.on_failure(&batch);
+            if now_ns - batch.sent_ns >= run.plan.limits.request_timeout_ns() {
+                give_up(batch, self.producer, run, now_ns, tally);
+            } else {
+                // Timing a quick rejection would improve the percentiles.
+                count_failure(&batch, self.producer, tally);
+                release(batch, run);
+            }
         }
         Ok(())
     }
 
     /// Whether no batch is queued or in flight.
     pub(super) fn is_clear(&self) -> bool {
-        self.waiting.len() == 0
+        self.buffer.is_empty()
             && self.links.iter().flatten().all(|link| link.inflight.is_empty() && link.socket.has_sent_all())
     }
 
     /// Gives up all unacknowledged batches.
     pub(super) fn abandon(&mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64) {
         let requests = self.links.iter_mut().flatten().flat_map(|link| link.inflight.drain(..));
-        for batch in self.waiting.drain().chain(requests.flat_map(|request| request.batches)) {
-            give_up(&batch, self.producer, run, now_ns, tally);
+        for batch in self.buffer.take_all().chain(requests.flat_map(|request| request.batches)) {
+            give_up(batch, self.producer, run, now_ns, tally);
         }
     }
 }
@@ -470,76 +444,8 @@ impl RequestSize {
     pub(super) fn add(&mut self, bytes: usize) {
         self.bytes += bytes;
     }
-
-    fn try_add(&mut self, bytes: usize) -> bool {
-        let fits = self.fits(bytes);
-        if fits {
-            self.add(bytes);
-        }
-        fits
-    }
 }
 
 fn can_fail_over(run: &RunContext) -> bool {
     run.plan.idempotence && run.leaders.are_several()
-}
-
-fn release(mut batch: Batch, run: &RunContext) {
-    run.buffers.release_template(&mut batch.template);
-    run.buffers.release_times(batch.planned);
-}
-
-/// The batch may or may not be in the log, so the data check accepts both.
-fn count_failure(batch: &Batch, producer: usize, tally: &mut RunCounters) {
-    let end = batch.first_sequence + batch.records;
-    tally.ledger(batch.partition, producer).unsure.insert(batch.first_sequence..end);
-    if batch.refused.is_err() {
-        tally.refused(batch.refused, batch.records);
-    } else {
-        tally.unanswered += batch.records;
-    }
-}
-
-fn give_up(batch: &Batch, producer: usize, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
-    count_failure(batch, producer, tally);
-    time_records(batch, run, now_ns, tally);
-    if batch.sent_ns > 0 {
-        time_request(batch, now_ns, tally);
-    }
-}
-
-/// Records the response time of each scheduled record.
-fn time_records(batch: &Batch, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
-    let due_ns = batch.planned.first().copied().unwrap_or(batch.sent_ns);
-    if run.leaders.were_missed(batch.partition, due_ns) {
-        tally.waited(batch.partition, now_ns.saturating_sub(due_ns));
-    }
-    tally.recorder.batch_latency(batch.partition, &batch.planned, batch.sent_ns, now_ns);
-}
-
-/// Records the service time of the request that carried `batch`. In a closed loop, that is also the response time.
-fn time_request(batch: &Batch, now_ns: u64, tally: &mut RunCounters) {
-    // A warm-up request that completes within the window counts. Otherwise a closed loop would hide the stall.
-    let from_ns = tally.window_start_ns().min(now_ns).max(batch.sent_ns);
-    let planned_ns = batch.planned.first().copied().unwrap_or(from_ns);
-    if batch.planned.is_empty() {
-        tally.recorder.request_latency(
-            batch.partition,
-            LatencyKind::Response,
-            planned_ns,
-            batch.sent_ns,
-            now_ns,
-        );
-    }
-    tally.recorder.request_latency(batch.partition, LatencyKind::Service, planned_ns, batch.sent_ns, now_ns);
-}
-
-fn acknowledge(batch: Batch, base_offset: i64, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
-    time_records(&batch, run, now_ns, tally);
-    let counts = Counts { records_in: batch.records, bytes_in: batch.bytes, ..Counts::default() };
-    tally.recorder.count_records(batch.partition, now_ns, counts);
-    tally.records_acked += batch.records;
-    let end = &mut tally.ends[batch.partition];
-    *end = (*end).max(base_offset + batch.records as i64);
-    release(batch, run);
 }

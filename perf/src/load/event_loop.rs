@@ -1,21 +1,24 @@
 //! The event loop of one generator thread. A turn visits only clients that have a socket event or a timer due.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use super::LoadError;
 use super::barrier::{BarrierState, Signals};
 use super::clock::{now_ns, wall_ms};
+use super::connect::{self, Connection, PendingConnections};
 use super::consumer::{COORDINATOR, Consumer};
-use super::leaders::MetadataRefresh;
+use super::metadata_refresh::MetadataRefresh;
 use super::plan::{Mode, Slice};
 use super::poll::{Poll, SocketEvent};
 use super::producer::Producer;
 use super::progress::{Phase, Progress};
 use super::reporter::Reporter;
 use super::run::{RunContext, RunCounters};
+use super::socket::Socket;
 use super::usage::UsageMeter;
 use super::wakeups::Wakeups;
-use super::{LoadError, connect};
 
 /// A wait ends when no record has moved for this long.
 pub(super) const QUIET_MAX: Duration = Duration::from_secs(10);
@@ -25,6 +28,9 @@ pub(super) const CHECK_NS: u64 = 5_000_000;
 
 /// How long a thread without its own CPU sleeps while it waits for something outside epoll.
 const POLL_NS: u64 = 50_000;
+
+/// The same while other threads request metadata or connect, which can last as long as an outage.
+const FAILOVER_POLL_NS: u64 = 500_000;
 
 /// Spin-loop hints in an idle turn, which yield to a broker on the sibling hyperthread for less than a microsecond.
 const IDLE_HINTS: usize = 8;
@@ -36,7 +42,7 @@ const PRODUCE_RESPONSE_BYTES_MAX: usize = 32 << 20;
 const FETCH_RESPONSE_BYTES_SLACK: usize = 80 << 20;
 
 #[derive(Clone, Copy, Debug)]
-enum SocketOwner {
+pub(super) enum SocketOwner {
     Producer { index: usize, node: usize },
     Consumer { index: usize, node: usize },
 }
@@ -47,7 +53,9 @@ pub(super) struct EventLoop<'a> {
     pub(super) slice: Slice,
     pub(super) producers: Vec<Producer>,
     pub(super) consumers: Vec<Consumer>,
-    pub(super) refresh: Option<MetadataRefresh>,
+    pub(super) refresh: MetadataRefresh,
+    /// By broker index.
+    pub(super) connecting: BTreeMap<usize, PendingConnections>,
     /// Set while partitions have no leader: when that began, or when a broker last responded.
     pub(super) missing_since_ns: Option<u64>,
     pub(super) stop: &'a AtomicBool,
@@ -82,7 +90,8 @@ impl<'a> EventLoop<'a> {
             run,
             producers: Vec::new(),
             consumers: Vec::new(),
-            refresh: None,
+            refresh: MetadataRefresh::new(),
+            connecting: BTreeMap::new(),
             missing_since_ns: None,
             stop,
             signals,
@@ -110,32 +119,43 @@ impl<'a> EventLoop<'a> {
         (0..self.run.leaders.nodes()).try_for_each(|node| self.connect_leader(node))
     }
 
-    /// Opens the connections to one broker that clients need and lack.
+    /// Opens the connections to one broker that clients need and lack (blocking).
     pub(super) fn connect_leader(&mut self, node: usize) -> Result<(), LoadError> {
-        let run = &self.run;
-        if run.leaders.led(node).is_empty() {
-            return Ok(());
+        let count = self.unconnected(node).len();
+        self.hand_out(node, connect::open(self.run.leaders.address(node), &self.run.plan.access, count)?)
+    }
+
+    /// The clients that need a connection to a broker and lack it.
+    pub(super) fn unconnected(&self, node: usize) -> Vec<SocketOwner> {
+        if self.run.leaders.led(node).is_empty() {
+            return Vec::new();
         }
-        let open = |count, bytes_max| {
-            connect::sockets(run.leaders.address(node), &run.plan.access, count, bytes_max)
-        };
-        let producers: Vec<_> =
-            self.producers.iter_mut().enumerate().filter(|(_, p)| p.needs(run, node)).collect();
-        for (socket, (index, producer)) in
-            open(producers.len(), PRODUCE_RESPONSE_BYTES_MAX)?.into_iter().zip(producers)
-        {
-            self.poll.add(socket.stream(), self.owners.len())?;
-            self.owners.push(SocketOwner::Producer { index, node });
-            producer.way.connect(node, socket);
+        let producers =
+            (0..self.producers.len()).filter(|index| self.producers[*index].needs(&self.run, node));
+        let consumers =
+            (0..self.consumers.len()).filter(|index| self.consumers[*index].needs(&self.run, node));
+        let producers = producers.map(|index| SocketOwner::Producer { index, node });
+        producers.chain(consumers.map(|index| SocketOwner::Consumer { index, node })).collect()
+    }
+
+    /// Gives new connections to the clients that lack one.
+    pub(super) fn hand_out(&mut self, node: usize, connections: Vec<Connection>) -> Result<(), LoadError> {
+        for (owner, connection) in self.unconnected(node).into_iter().zip(connections) {
+            self.poll.add(connection.0.tcp(), self.owners.len())?;
+            self.owners.push(owner);
+            match owner {
+                SocketOwner::Producer { index, .. } => {
+                    self.producers[index]
+                        .way
+                        .connect(node, Socket::of(connection, PRODUCE_RESPONSE_BYTES_MAX)?);
+                }
+                SocketOwner::Consumer { index, .. } => {
+                    let bytes_max = self.run.plan.fetch_bytes + FETCH_RESPONSE_BYTES_SLACK;
+                    self.consumers[index].connect(node, Socket::of(connection, bytes_max)?);
+                }
+            }
         }
-        let consumers: Vec<_> =
-            self.consumers.iter_mut().enumerate().filter(|(_, c)| c.needs(run, node)).collect();
-        let sockets = open(consumers.len(), run.plan.fetch_bytes + FETCH_RESPONSE_BYTES_SLACK)?;
-        for (socket, (index, consumer)) in sockets.into_iter().zip(consumers) {
-            self.poll.add(socket.stream(), self.owners.len())?;
-            self.owners.push(SocketOwner::Consumer { index, node });
-            consumer.connect(node, socket);
-        }
+        self.wake_all();
         Ok(())
     }
 
@@ -160,14 +180,14 @@ impl<'a> EventLoop<'a> {
         self.serve_sockets()?;
         let now = now_ns();
         self.tally.recorder.cut(now);
+        if self.is_failing_over() || self.refresh.is_pending() {
+            self.find_leaders(now)?;
+        }
         let had_events = !self.ready.is_empty();
         self.worked = self.tick_clients(now)? || had_events;
         let work_began_ns = if had_events { self.turned_ns } else { now };
         self.turned_ns = if self.worked { now_ns() } else { now };
         self.meter.add_work(self.turned_ns - work_began_ns);
-        if !self.tally.strays.is_empty() || self.missing_since_ns.is_some() {
-            self.find_leaders(now)?;
-        }
         if now > self.reporter.due_ns() {
             self.report(now);
         }
@@ -181,8 +201,10 @@ impl<'a> EventLoop<'a> {
             return Ok(());
         }
         let mut wake_ns = self.producer_wakeups.next_ns().min(self.consumer_wakeups.next_ns());
-        if wake_ns == 0 || self.refresh.is_some() {
+        if wake_ns == 0 {
             wake_ns = self.turned_ns + POLL_NS;
+        } else if self.is_failing_over() {
+            wake_ns = wake_ns.min(self.turned_ns + FAILOVER_POLL_NS);
         }
         let wake_ns = wake_ns.min(deadline_ns).min(self.reporter.due_ns());
         self.poll.sleep(Duration::from_nanos(wake_ns.saturating_sub(self.turned_ns).min(CHECK_NS)))?;

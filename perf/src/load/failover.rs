@@ -3,55 +3,86 @@
 use std::time::Duration;
 
 use super::LoadError;
+use super::clock::now_ns;
+use super::connect::PendingConnections;
 use super::event_loop::EventLoop;
-use super::leaders::MetadataRefresh;
 
 /// The run ends when no broker has responded for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 impl EventLoop<'_> {
-    /// Forgets failed leaders, and refreshes metadata until every partition has one again.
+    /// Whether clients are waiting for a leader or a connection.
+    pub(super) fn is_failing_over(&self) -> bool {
+        !self.tally.strays.is_empty() || self.missing_since_ns.is_some() || !self.connecting.is_empty()
+    }
+
+    /// Forgets failed leaders, and refreshes metadata until every partition has one again. Never blocks.
     pub(super) fn find_leaders(&mut self, now_ns: u64) -> Result<(), LoadError> {
+        self.poll_connections(now_ns)?;
         if !self.tally.strays.is_empty() {
             self.tally.strays.drain(..).for_each(|(partition, node)| self.run.leaders.lose(partition, node));
-            self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
+            self.refresh.on_leader_lost(now_ns);
             self.wake_all();
         }
-        let since_ns = *self.missing_since_ns.get_or_insert(now_ns);
-        if let Some(found) = self.refresh.as_ref().and_then(MetadataRefresh::back) {
-            self.refresh = None;
-            match found {
+        let mut since_ns = self.missing_since_ns.unwrap_or(now_ns);
+        while let Some((node, result)) = self.refresh.take_result() {
+            match result {
                 Ok(view) => {
-                    self.run.leaders.learn(&view, now_ns);
-                    self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
-                    self.missing_since_ns = Some(now_ns);
-                    self.reconnect()?;
-                    self.producers.iter_mut().for_each(|producer| producer.way.resume(now_ns));
+                    since_ns = now_ns;
+                    // The broker that failed may be cut off from the others and still name itself.
+                    let may_be_stale = self.run.leaders.confirm(node);
+                    if !may_be_stale && self.run.leaders.learn(&view, now_ns) {
+                        self.reconnect()?;
+                    }
                 }
                 Err(e) if now_ns - since_ns > SILENCE_MAX.as_nanos() as u64 => return Err(e.into()),
                 Err(_) => {}
             }
         }
-        if !self.run.leaders.are_missing() {
-            self.missing_since_ns = None;
-        } else if self.refresh.is_none() {
-            self.refresh =
-                Some(MetadataRefresh::send(&self.run.topics, &self.run.plan.access, &self.run.leaders)?);
+        self.missing_since_ns = self.run.leaders.are_missing().then_some(since_ns);
+        if self.missing_since_ns.is_some() {
+            self.refresh.request(&self.run, now_ns)?;
         }
         Ok(())
     }
 
-    /// Opens missing connections. In a cluster, a broker that refuses them is treated as having lost its partitions.
+    /// Opens missing connections. In a cluster, that happens in the background.
     pub(super) fn reconnect(&mut self) -> Result<(), LoadError> {
         self.wake_all();
+        if !self.run.leaders.are_several() {
+            return self.connect_leader(0);
+        }
+        (0..self.run.leaders.nodes()).try_for_each(|node| self.start_connecting(node))
+    }
+
+    fn start_connecting(&mut self, node: usize) -> Result<(), LoadError> {
+        if self.connecting.contains_key(&node) {
+            return Ok(());
+        }
+        let count = self.unconnected(node).len();
+        if count > 0 {
+            self.connecting.insert(node, PendingConnections::start(&self.run, node, count, now_ns())?);
+        }
+        Ok(())
+    }
+
+    /// A broker that refuses connections or leaves them unanswered is treated as having lost its partitions.
+    fn poll_connections(&mut self, now_ns: u64) -> Result<(), LoadError> {
         for node in 0..self.run.leaders.nodes() {
-            match self.connect_leader(node) {
-                Err(_) if self.run.leaders.are_several() => {
-                    self.tally
-                        .strays
-                        .extend(self.run.leaders.led(node).iter().map(|partition| (*partition, node)));
+            let Some(pending) = self.connecting.get_mut(&node) else { continue };
+            match pending.take_result() {
+                Some(Ok(connections)) => {
+                    self.connecting.remove(&node);
+                    self.hand_out(node, connections)?;
+                    // More clients may have come to need this broker in the meantime.
+                    self.start_connecting(node)?;
                 }
-                connected => connected?,
+                Some(Err(_)) => {
+                    self.connecting.remove(&node);
+                    self.tally.lose_broker(&self.run, node);
+                }
+                None if pending.take_overdue(now_ns) => self.tally.lose_broker(&self.run, node),
+                None => {}
             }
         }
         Ok(())

@@ -90,7 +90,7 @@ fn write(
 ) -> Result<Vec<BatchResult>, LoadError> {
     let batches: Vec<Vec<u8>> = partitions.iter().map(|p| first_batch(run, identity, *p)).collect();
     let records = partitions.iter().copied().zip(batches.iter().map(|batch| Records::copied(batch)));
-    produce_request::with_request(&run.topics, -1, None, records, |request| {
+    produce_request::with_request(&run.topics, -1, super::setup::TIMEOUT_MS, None, records, |request| {
         let response: produce::Response<'_> = client.call(request)?;
         produce_request::results(&run.topics, &response, partitions.iter().copied())
     })

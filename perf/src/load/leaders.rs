@@ -1,34 +1,27 @@
 //! Tracks the leader of each flat partition.
 //!
-//! After a retriable error or a disconnect, a partition has no leader until Metadata names one that accepts connections.
-//! Metadata is requested on a separate thread, so that the other partitions are not held up.
+//! After a retriable error or a disconnect, a partition has no leader until Metadata names one. Metadata goes on naming a
+//! dead broker for a while, so the broker that failed must also respond to a new request before it leads again.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::mpsc::{Receiver, sync_channel};
-use std::time::Duration;
 
 use super::LoadError;
-use super::access::ConnectionConfig;
-use super::client::{self, Client, ClientError};
-use super::provision;
-use super::setup::NO_LEADER;
-use super::topics::{Topics, TopicsView};
-
-/// Before Metadata is asked. Kafka's clients wait 100 ms (`retry.backoff.ms`); what that adds to a pause is theirs, not the
-/// broker's.
-const PAUSE: Duration = Duration::from_millis(5);
-
-/// How long a leader may take to accept a connection before it counts as gone.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+use super::topics::TopicsView;
 
 /// Brokers and what they lead. A broker keeps its index.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Leaders {
     nodes: Vec<(i32, String)>,
     of: Vec<Option<usize>>,
     led: Vec<Vec<usize>>,
     /// When each partition found its leader again; 0 if it never lost it, `u64::MAX` while it has none.
     found_ns: Vec<u64>,
+    offline: Vec<bool>,
+    /// Brokers that have not responded since they failed, and those of them that metadata names as leaders.
+    suspects: BTreeSet<usize>,
+    unconfirmed: BTreeSet<usize>,
+    version: u64,
 }
 
 impl Leaders {
@@ -37,7 +30,7 @@ impl Leaders {
     pub(super) fn new(view: &TopicsView) -> Result<Leaders, LoadError> {
         let partitions = view.leaders.len();
         let (of, found_ns) = (vec![None; partitions], vec![u64::MAX; partitions]);
-        let mut leaders = Leaders { nodes: Vec::new(), of, led: Vec::new(), found_ns };
+        let mut leaders = Leaders { of, found_ns, offline: vec![false; partitions], ..Leaders::default() };
         leaders.learn(view, 0);
         if leaders.are_missing() {
             return Err(LoadError::Unexpected { what: "a leader without an address" });
@@ -45,8 +38,8 @@ impl Leaders {
         Ok(leaders)
     }
 
-    /// Takes the leaders of partitions that have none.
-    pub(super) fn learn(&mut self, view: &TopicsView, now_ns: u64) {
+    /// Takes the leaders of partitions that have none, and returns whether it found any.
+    pub(super) fn learn(&mut self, view: &TopicsView, now_ns: u64) -> bool {
         let mut known: Vec<(&i32, &String)> = view.nodes.iter().collect();
         known.sort_unstable();
         for (id, address) in known {
@@ -55,13 +48,45 @@ impl Leaders {
                 None => self.nodes.push((*id, address.clone())),
             }
         }
+        let mut found = false;
+        self.unconfirmed.clear();
         for (partition, leader) in view.leaders.iter().enumerate().take(self.of.len()) {
-            let node = self.nodes.iter().position(|(id, _)| id == leader);
-            if self.of[partition].is_none() && node.is_some() {
-                (self.of[partition], self.found_ns[partition]) = (node, now_ns);
+            if self.of[partition].is_some() {
+                continue;
+            }
+            let named = self.nodes.iter().position(|(id, _)| id == leader);
+            self.offline[partition] = named.is_none();
+            let Some(node) = named else { continue };
+            if self.suspects.contains(&node) {
+                self.unconfirmed.insert(node);
+            } else {
+                (self.of[partition], self.found_ns[partition], found) = (named, now_ns, true);
             }
         }
         self.index_by_node();
+        self.version += u64::from(found);
+        found
+    }
+
+    /// Notes that a broker has responded, and returns whether that is its first response since it failed.
+    pub(super) fn confirm(&mut self, node: usize) -> bool {
+        self.unconfirmed.remove(&node);
+        self.suspects.remove(&node)
+    }
+
+    /// Brokers that are named as leaders but have not responded since they failed.
+    pub(super) fn unconfirmed(&self) -> impl Iterator<Item = usize> {
+        self.unconfirmed.iter().copied()
+    }
+
+    /// Whether the latest metadata names no leader for the partition.
+    pub(super) fn is_offline(&self, partition: usize) -> bool {
+        self.offline[partition]
+    }
+
+    /// Changes whenever a partition loses or finds its leader.
+    pub(super) fn version(&self) -> u64 {
+        self.version
     }
 
     /// Forgets the leader of a partition if it is this broker.
@@ -70,6 +95,9 @@ impl Leaders {
             (self.of[partition], self.found_ns[partition]) = (None, u64::MAX);
             let at = self.led[node].partition_point(|led| *led < partition);
             self.led[node].remove(at);
+            self.suspects.insert(node);
+            self.unconfirmed.insert(node);
+            self.version += 1;
         }
     }
 
@@ -146,52 +174,10 @@ impl Leaders {
     }
 }
 
-/// A Metadata request in flight.
-#[derive(Debug)]
-pub(super) struct MetadataRefresh(Receiver<Result<TopicsView, ClientError>>);
-
-impl MetadataRefresh {
-    /// Asks on a thread of its own.
-    pub(super) fn send(
-        topics: &Topics,
-        access: &ConnectionConfig,
-        leaders: &Leaders,
-    ) -> std::io::Result<MetadataRefresh> {
-        let (sender, receiver) = sync_channel(1);
-        let (topics, access, addresses) = (topics.clone(), access.clone(), leaders.addresses());
-        std::thread::Builder::new().name("leaders".to_string()).spawn(move || {
-            std::thread::sleep(PAUSE);
-            // The receiver is gone if the run has ended.
-            let _ = sender.send(reachable_leaders(&topics, &access, &addresses));
-        })?;
-        Ok(MetadataRefresh(receiver))
-    }
-
-    /// The result, once it has arrived.
-    pub(super) fn back(&self) -> Option<Result<TopicsView, ClientError>> {
-        self.0.try_recv().ok()
-    }
-}
-
-/// The leaders that take connections. Until a dead broker is declared dead, Metadata goes on naming it.
-fn reachable_leaders(
-    topics: &Topics,
-    access: &ConnectionConfig,
-    addresses: &[String],
-) -> Result<TopicsView, ClientError> {
-    let mut client = Client::connect_any(addresses, access)?;
-    let mut view = provision::refresh(&mut client, topics)?;
-    let leads = |id: &i32| view.leaders.contains(id);
-    let silent =
-        |(id, address): &(&i32, &String)| leads(id) && client::connect(address, CONNECT_TIMEOUT).is_err();
-    let gone: Vec<i32> = view.nodes.iter().filter(silent).map(|(id, _)| *id).collect();
-    view.leaders.iter_mut().filter(|leader| gone.contains(leader)).for_each(|leader| *leader = NO_LEADER);
-    Ok(view)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::load::topics::Topics;
 
     fn view(leaders: &[i32], nodes: &[i32]) -> TopicsView {
         let nodes = nodes.iter().map(|id| (*id, format!("h:{id}"))).collect();
@@ -216,6 +202,17 @@ mod tests {
         assert_eq!((leaders.of(0), leaders.address(3), leaders.are_missing()), (Some(3), "h:4", false));
         assert!(leaders.were_missed(0, 700) && !leaders.were_missed(0, 701));
         assert_eq!(leaders.changed(), 1);
+    }
+
+    #[test]
+    fn a_failed_broker_leads_again_only_after_it_has_responded() {
+        let unchanged = view(&[1, 2], &[1, 2]);
+        let mut leaders = Leaders::new(&unchanged).expect("leaders");
+        leaders.lose(0, 0);
+        assert!(!leaders.learn(&view(&[-1, 2], &[2]), 5) && leaders.is_offline(0));
+        assert!(!leaders.learn(&unchanged, 6) && !leaders.is_offline(0) && leaders.unconfirmed().eq([0]));
+        leaders.confirm(0);
+        assert!(leaders.learn(&unchanged, 7) && leaders.of(0) == Some(0));
     }
 
     #[test]

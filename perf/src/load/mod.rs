@@ -27,9 +27,12 @@
 //! | `first_write` | Writes one record to each partition before the run |
 //! | `producer`, `consumer` | The clients that the event loop drives |
 //! | `group`, `share` | The protocols of consumer groups and share groups |
-//! | `delivery`, `waiting` | Batches that are in flight or waiting for a leader |
+//! | `record_writer`, `partitioner`, `batch` | A producer's records, their partitions and their batches |
+//! | `accumulator`, `producer_limits` | A producer's bounded buffer of batches, and its timeouts |
+//! | `delivery`, `produce_connection`, `sequencer` | Requests in flight, retries and sequence numbers |
+//! | `completion` | Counts and times acknowledged and failed batches |
 //! | `transaction`, `coordinator` | Transactions and the connection to the transaction coordinator |
-//! | `leaders`, `failover` | Tracks partition leaders and handles leader changes |
+//! | `leaders`, `metadata_refresh`, `failover` | Tracks partition leaders and handles leader changes |
 //! | `slice` | Divides clients among workers and threads |
 //! | `launch`, `supervisor`, `reporter` | Starts the threads and connects them to the calling thread |
 //! | `barrier`, `budget`, `workers` | Coordination between threads and between workers |
@@ -45,13 +48,14 @@
 //! - **The schedule is independent of the broker.** A stalled broker delays records but does not reduce their number.
 //!   Response time starts at the scheduled send; service time starts at the actual send.
 //! - **Late sends measure the generator.** A send counts as late only if the connection could have accepted it.
-//! - **Memory is bounded** by connections × depth × batch size, because overdue records exist only in the schedule.
-//!   While a partition has no leader, up to 128 MiB of full batches are also queued.
+//! - **Brokers are independent.** A slow or silent broker delays other partitions only once a producer's buffer is full.
+//! - **Memory is bounded** by the producers' buffers and requests in flight. Other overdue records exist only in the schedule.
 //! - Times are CLOCK_MONOTONIC nanoseconds, except in stamps and barriers, which use the workers' common clock.
 
 pub mod access;
 mod accumulator;
 mod barrier;
+mod batch;
 mod batch_template;
 pub mod breakdown;
 mod budget;
@@ -61,6 +65,7 @@ pub mod client;
 pub mod clock;
 pub mod cluster_events;
 pub mod compressibility;
+mod completion;
 mod connect;
 mod consumer;
 mod coordinator;
@@ -78,13 +83,16 @@ mod launch;
 mod leader_history;
 mod leaders;
 mod login;
+mod metadata_refresh;
 pub mod null;
 mod outcome;
+mod partitioner;
 mod phases;
 mod placement;
 pub mod plan;
 mod poll;
 mod prepare;
+mod produce_connection;
 mod produce_request;
 mod producer;
 mod producer_limits;
@@ -92,10 +100,12 @@ pub mod profile;
 mod progress;
 pub mod provision;
 pub(crate) mod random;
+mod record_writer;
 pub mod recorder;
 mod reporter;
 mod run;
 pub mod schedule;
+mod sequencer;
 pub mod setup;
 pub mod share;
 mod sizes;
@@ -111,7 +121,6 @@ mod totals;
 mod transaction;
 mod usage;
 mod validate;
-mod waiting;
 mod wakeups;
 pub mod warm;
 mod workers;
@@ -159,6 +168,9 @@ pub enum LoadError {
         /// Why.
         code: ErrorCode,
     },
+    /// A batch of a transaction expired.
+    #[error("a transaction failed: a batch was not acknowledged within --delivery-timeout")]
+    TransactionExpired,
     /// The last transactions stayed open, so that readers cannot come to the end.
     #[error("the broker did not commit the last transactions in time")]
     Uncommitted,
@@ -197,7 +209,11 @@ impl LoadError {
         match self {
             LoadError::Client(error) => error.is_connection(),
             LoadError::Reported { is_connection, .. } => *is_connection,
-            LoadError::Socket(_) | LoadError::Silent | LoadError::Uncommitted | LoadError::Workers(_) => true,
+            LoadError::Socket(_)
+            | LoadError::Silent
+            | LoadError::TransactionExpired
+            | LoadError::Uncommitted
+            | LoadError::Workers(_) => true,
             _ => false,
         }
     }

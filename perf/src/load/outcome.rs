@@ -60,6 +60,8 @@ pub struct Outcome {
     pub errors: Vec<(i16, u64)>,
     /// In an open loop: records scheduled within the window.
     pub records_planned: u64,
+    /// Of those, the records that were late past the end of the window although the buffer had space.
+    pub records_missed: u64,
     /// The start of the window.
     pub started_unix_ms: i64,
     /// Present if partitions lost their leader under load.
@@ -98,7 +100,7 @@ impl Outcome {
         let totals = result.totals.clone();
         let failover = totals.failovers.values().max().map(|wait_ns| Failover {
             partitions: totals.failovers.len(),
-            pause: Duration::from_nanos(*wait_ns),
+            pause: Duration::from_nanos(totals.abandoned_wait_ns.max(*wait_ns)),
             lost: verdict.as_ref().and_then(|verdict| verdict.read_back_lost),
         });
         let reported =
@@ -119,6 +121,7 @@ impl Outcome {
             unanswered: totals.unanswered,
             errors: totals.errors.into_iter().collect(),
             records_planned: totals.records_planned,
+            records_missed: totals.records_missed,
             started_unix_ms: totals.started_unix_ms.unwrap_or_else(wall_ms),
             failover,
             warm_up: result.warm_up.clone(),

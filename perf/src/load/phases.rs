@@ -125,8 +125,9 @@ impl<'a> LoadPhases<'a> {
 
     /// Waits until the consumers of all slices have their partitions, and returns the common start of the load.
     fn agree_on_start(&mut self) -> Result<u64, LoadError> {
-        let is_ready =
-            |this: &EventLoop<'_>| this.consumers.iter().all(|consumer| consumer.is_ready(&this.run));
+        let is_ready = |this: &EventLoop<'_>| {
+            this.connecting.is_empty() && this.consumers.iter().all(|consumer| consumer.is_ready(&this.run))
+        };
         let mut first_ns = None;
         let sum = loop {
             let consumers_pending = !self.event_loop.until_quiet(ROUND, is_ready)?;
@@ -156,8 +157,8 @@ impl<'a> LoadPhases<'a> {
     }
 
     fn start_schedules(&mut self, start_ns: u64, window_ns: u64) {
-        let EventLoop { producers, run, .. } = &mut self.event_loop;
-        producers.iter_mut().for_each(|producer| producer.start(run, start_ns, window_ns));
+        let EventLoop { producers, run, tally, .. } = &mut self.event_loop;
+        producers.iter_mut().for_each(|producer| producer.start(run, tally, start_ns, window_ns));
     }
 
     fn update_budget(&mut self) {

@@ -5,9 +5,6 @@ use wire::{ErrorCode, List, Records, produce};
 use super::LoadError;
 use super::topics::Topics;
 
-/// `timeout.ms` of a request: the default of Kafka's `request.timeout.ms`.
-pub(super) const TIMEOUT_MS: i32 = 30_000;
-
 /// The broker's response for one batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct BatchResult {
@@ -20,6 +17,7 @@ pub(super) struct BatchResult {
 pub(super) fn with_request<'a, R>(
     topics: &Topics,
     acks: i16,
+    timeout_ms: i32,
     transactional_id: Option<&str>,
     batches: impl Iterator<Item = (usize, Records<'a>)>,
     send: impl FnOnce(&produce::Request<'_>) -> R,
@@ -31,7 +29,7 @@ pub(super) fn with_request<'a, R>(
         partition_data: List::of(partitions),
     });
     let data: Vec<_> = data.collect();
-    send(&produce::Request { acks, timeout_ms: TIMEOUT_MS, topic_data: List::of(&data), transactional_id })
+    send(&produce::Request { acks, timeout_ms, topic_data: List::of(&data), transactional_id })
 }
 
 /// One result for each of the `requested` partitions, which are in ascending order. Brokers respond in any order.

@@ -1,47 +1,35 @@
 //! One producer: takes records from its schedule, fills batches and hands them over to be sent.
 //!
-//! Partitions are chosen as by Kafka's default partitioner (KIP-794). Without keys, a producer fills one partition's batch
-//! and then moves to the next. Key *k* belongs to partition *k* modulo the number of partitions that it writes to.
+//! In an open loop, records wait in the buffer and each broker drains independently. When the buffer is full, they wait
+//! in the schedule, as an application waits in Java's `send`. A closed loop fills a batch only when it can be sent, so its
+//! latency includes no buffering. Key *k* belongs to partition *k* modulo the number of partitions that it writes to.
 //!
 //! By default, a request carries one batch. With a request size, it works like Java's accumulator: once a batch is full or
-//! has lingered, the request also takes the other open batches for that broker, whether they are ready or not.
+//! has lingered, the request also takes a batch of each other partition of that broker, whether it is ready or not.
 
 use std::ops::Range;
 
-use wire::ErrorCode;
-
 use super::LoadError;
-use super::accumulator::{Accumulator, OpenBatch};
-use super::batch_template::{BatchProducer, KEY_BYTES};
-use super::delivery::{Delivery, RequestSize};
+use super::batch::Batch;
+use super::delivery::{Delivery, NextBatch, RequestSize};
 use super::interval::{Counts, LatencyKind};
+use super::partitioner::StickyPartitioner;
 use super::plan::{Acks, Pace};
-use super::random::Random;
+use super::record_writer::{Append, RecordWriter};
 use super::run::{RunContext, RunCounters};
 use super::schedule::{Schedule, ScheduleSpec, Stage};
-use super::sizes;
-use super::stamp::Stamp;
 use super::transaction::{NextRecord, Transactor};
-use super::waiting::Batch;
 
-/// A send is late when it leaves this long after its plan although the connection was free.
+/// A send is late when it leaves this long after its batch was ready and the cluster could have taken it.
 pub const LATE_NS: u64 = 1_000_000;
 
-/// The result of appending a record to its partition's batch.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Append {
-    Added,
-    /// The record was added, and no other will fit.
-    Filled,
-    /// The batch must be sent first.
-    NoSpace,
-}
-
-/// The next record, drawn before it is known whether it fits.
+/// Which queued batches start a request.
 #[derive(Clone, Copy, Debug)]
-struct PendingRecord {
-    value_bytes: usize,
-    key: u64,
+enum SendRule {
+    /// Only full ones, because more records are due.
+    Full,
+    /// Those that are ready, and all from `flush_ns` on.
+    Ready { flush_ns: u64 },
 }
 
 /// One producer.
@@ -54,18 +42,12 @@ pub(super) struct Producer {
     /// Its connections and unacknowledged batches.
     pub(super) way: Delivery,
     schedule: Option<Schedule>,
-    random: Random,
-    draw: PendingRecord,
-    /// Keys drawn so far.
-    drawn: u64,
-    open: Accumulator,
-    /// Whether the next record has to wait for a connection or a leader.
+    writer: RecordWriter,
+    partitioner: StickyPartitioner,
+    /// Whether the next record is waiting for space in the buffer.
     is_blocked: bool,
     /// When the next batch with a free connection must be sent.
     flush_due_ns: u64,
-    sticky: usize,
-    id: i64,
-    epoch: i16,
     /// With transactions: then it has the id and the epoch.
     transactor: Option<Box<Transactor>>,
 }
@@ -78,33 +60,27 @@ impl Producer {
         identity: Option<(i64, i16)>,
         transactor: Option<Transactor>,
     ) -> Producer {
-        let (id, epoch) = identity.unwrap_or((-1, -1));
-        let mut random = Random::new(run.plan.seed ^ (index as u64 + 1).wrapping_mul(0x5851_F42D_4C95_7F2D));
-        // Producers that go through all keys in turn start at different ones.
-        let drawn = index as u64 * run.plan.keys / run.plan.producers as u64;
-        let draw = draw(run, drawn, &mut random);
+        let seed = run.plan.seed ^ (index as u64 + 1).wrapping_mul(0x5851_F42D_4C95_7F2D);
         let partitions = run.plan.partitions_of(index, run.plan.producers);
+        let first = partitions.start + index * partitions.len() / run.plan.producers;
+        // A single broker cannot be favoured, so every batch goes to the next partition.
+        let sticky_bytes = if run.leaders.are_several() { run.plan.batch_bytes } else { 0 };
         Producer {
             index,
-            way: Delivery::new(index, run),
+            way: Delivery::new(index, run, identity),
             schedule: None,
-            random,
-            draw,
-            drawn,
-            open: Accumulator::default(),
+            writer: RecordWriter::new(index, run, seed),
+            partitioner: StickyPartitioner::new(partitions.clone(), first, sticky_bytes, !seed),
             is_blocked: false,
             flush_due_ns: u64::MAX,
-            sticky: partitions.start + index * partitions.len() / run.plan.producers,
             partitions,
-            id,
-            epoch,
             transactor: transactor.map(Box::new),
         }
     }
 
     /// Its id and epoch, if it has one and no transactions.
     pub(super) fn identity(&self) -> Option<(i64, i16)> {
-        (self.id >= 0).then_some((self.id, self.epoch))
+        self.way.sequencer.identity()
     }
 
     /// Whether it lacks a connection to a broker that leads one of its partitions.
@@ -124,8 +100,12 @@ impl Producer {
         record_ns.unwrap_or(u64::MAX).min(self.flush_due_ns).min(self.way.next_due_ns(run))
     }
 
-    /// Begins an open loop at `start_ns`; its stages begin with the window at `window_ns`.
-    pub(super) fn start(&mut self, run: &RunContext, start_ns: u64, window_ns: u64) {
+    /// Begins an open loop at `start_ns`; its stages begin with the window at `window_ns`. The backlog of an earlier
+    /// schedule is dropped, unless it is part of a transaction.
+    pub(super) fn start(&mut self, run: &RunContext, tally: &mut RunCounters, start_ns: u64, window_ns: u64) {
+        if self.transactor.is_none() {
+            self.way.discard_unsent(run, tally);
+        }
         if let Pace::Open { records_per_s, arrivals } = run.pace {
             let mine = |rate: f64| rate / run.plan.producers as f64;
             let stage = |s: &Stage| Stage { records_per_s: mine(s.records_per_s), ..*s };
@@ -136,7 +116,7 @@ impl Producer {
                 together: run.plan.batch_records,
                 arrivals,
             };
-            self.schedule = Some(Schedule::new(start_ns, shape, self.random.next()));
+            self.schedule = Some(Schedule::new(start_ns, shape, self.writer.random.next()));
         }
     }
 
@@ -151,12 +131,26 @@ impl Producer {
     ) -> Result<(), LoadError> {
         self.way.tick(run, tally, now_ns)?;
         self.transact(run, tally, now_ns, end_ns)?;
-        match run.pace {
-            Pace::Open { .. } => self.tick_open(run, tally, now_ns, end_ns),
-            Pace::Closed if now_ns < end_ns => self.tick_closed(run, tally, now_ns),
-            // A share is a rate or a closed loop by the time that anything is sent.
-            Pace::Closed | Pace::OfMax { .. } => Ok(()),
+        if self.is_blocked {
+            self.way.resume(now_ns);
         }
+        loop {
+            (self.is_blocked, self.flush_due_ns) = (false, u64::MAX);
+            self.buffer_due_records(run, tally, now_ns, end_ns)?;
+            let flush_ns = self.transactor.as_ref().and_then(|t| t.flushing_since()).unwrap_or(end_ns);
+            // As in Java, nothing lingers while the buffer is full.
+            let flush_ns = if self.is_blocked { flush_ns.min(now_ns) } else { flush_ns };
+            for node in 0..run.leaders.nodes() {
+                self.drain(run, tally, node, SendRule::Ready { flush_ns }, now_ns)?;
+            }
+            if !self.is_blocked || !self.way.buffer.has_space(run.plan.limits.buffer_bytes) {
+                break;
+            }
+        }
+        if matches!(run.pace, Pace::Closed) && now_ns < end_ns {
+            self.tick_closed(run, tally, now_ns)?;
+        }
+        Ok(())
     }
 
     /// Begins and ends transactions.
@@ -189,77 +183,117 @@ impl Producer {
         self.transactor.as_ref().is_some_and(|transactor| !transactor.is_idle())
     }
 
-    fn tick_open(
+    fn buffer_due_records(
         &mut self,
         run: &RunContext,
         tally: &mut RunCounters,
         now_ns: u64,
         end_ns: u64,
     ) -> Result<(), LoadError> {
-        (self.is_blocked, self.flush_due_ns) = (false, u64::MAX);
-        while !self.is_blocked
-            && let Some(due_ns) = self.schedule.as_ref().map(Schedule::due_ns)
+        while let Some(due_ns) = self.schedule.as_ref().map(Schedule::due_ns)
             && due_ns <= now_ns
             && due_ns < end_ns
             && self.may_push()
             && tally.bytes_sent < run.bytes_max
         {
+            if !self.way.buffer.has_space(run.plan.limits.buffer_bytes) {
+                self.is_blocked = true;
+                break;
+            }
             let partition = self.partition(run);
-            let appended = self.append(run, tally, partition, due_ns);
+            let appended =
+                self.way.buffer.fill(partition, |batch| self.writer.append(run, tally, batch, due_ns));
+            let appended = appended.unwrap_or_else(|| {
+                let mut batch = self.open_batch(run, tally, partition, due_ns, now_ns);
+                let appended = self.writer.append(run, tally, &mut batch, due_ns);
+                self.way.queue(run, batch);
+                appended
+            });
             if appended != Append::NoSpace
                 && let Some(schedule) = &mut self.schedule
             {
                 schedule.advance();
                 tally.planned(due_ns);
+                if now_ns >= end_ns && is_late(due_ns, self.way.resumed_ns(), now_ns) {
+                    tally.records_missed += u64::from(tally.recorder.measures(due_ns));
+                }
+                self.add_to_transaction();
             }
-            if appended != Append::Added && !self.send(run, tally, partition, due_ns, now_ns)? {
-                // After `Filled`, the next record may belong to another partition.
-                self.is_blocked = !self.leave_full_batch(run) && appended == Append::NoSpace;
+            if appended != Append::Added {
+                self.partitioner.on_full();
+                if let Some(node) = run.leaders.of(partition) {
+                    self.drain(run, tally, node, SendRule::Full, now_ns)?;
+                }
             }
-        }
-        if self.is_blocked && run.plan.request_bytes.is_none() {
-            return Ok(());
-        }
-        let flush_ns = self.transactor.as_ref().and_then(|t| t.flushing_since()).unwrap_or(end_ns);
-        while let Some((partition, ready_ns)) = self.oldest_sendable(run) {
-            let due_ns = ready_ns.min(flush_ns);
-            if due_ns > now_ns {
-                self.flush_due_ns = due_ns;
-                break;
-            }
-            self.send(run, tally, partition, due_ns, now_ns)?;
-            self.is_blocked = false;
         }
         Ok(())
     }
 
-    /// The partition of the next batch to send, and when that batch is ready.
-    fn oldest_sendable(&self, run: &RunContext) -> Option<(usize, u64)> {
-        let is_free = |node| self.way.free_since(run, node).is_some();
-        if !(0..run.leaders.nodes()).any(is_free) {
-            return None;
+    fn add_to_transaction(&mut self) {
+        if let Some(transactor) = &mut self.transactor {
+            transactor.take_record();
         }
-        let routed = self.open.oldest_first().filter_map(|(partition, batch)| {
-            Some((self.way.route(run, partition)?, (partition, batch.ready_ns)))
-        });
-        // Single batches leave strictly by age. Java's accumulator drains each broker independently.
-        let candidates = if run.plan.request_bytes.is_some() { usize::MAX } else { 1 };
-        routed.take(candidates).find(|(node, _)| is_free(*node)).map(|(_, batch)| batch)
     }
 
-    /// Moves on to the next sticky partition while a full batch waits for its connection, so that a backlog is sent in
-    /// large requests. About one request per broker is buffered.
-    fn leave_full_batch(&mut self, run: &RunContext) -> bool {
-        let capacity = run.plan.request_bytes.unwrap_or(0) / run.plan.batch_bytes * run.leaders.nodes();
-        let next = self.after_sticky(1);
-        let moves = run.plan.keys == 0
-            && self.open.len() < capacity
-            && self.open.get(next).is_none()
-            && self.way.route(run, next).is_some();
-        if moves {
-            self.sticky = next;
+    /// Sends queued batches to one broker for as long as its connection is free.
+    fn drain(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        node: usize,
+        rule: SendRule,
+        now_ns: u64,
+    ) -> Result<(), LoadError> {
+        while !self.way.buffer.is_empty()
+            && let Some(free_ns) = self.way.free_since(run, node)
+            && let Some(next) = self.way.next_for(run, node)
+        {
+            let ready_ns = match rule {
+                SendRule::Full if !next.is_closed => break,
+                SendRule::Full => next.ready_ns,
+                SendRule::Ready { flush_ns } => next.ready_ns.min(flush_ns),
+            };
+            let due_ns = ready_ns.max(self.way.backoff_until_ns(node));
+            if due_ns > now_ns {
+                self.flush_due_ns = self.flush_due_ns.min(due_ns);
+                break;
+            }
+            let batches = self.take_request(run, tally, node, next, now_ns);
+            if batches[0].was_sent() {
+                // A retry has no scheduled time that it could miss.
+                self.way.send(node, run, tally, batches)?;
+            } else {
+                self.dispatch(run, tally, node, batches, due_ns.max(free_ns)..now_ns)?;
+            }
         }
-        moves
+        Ok(())
+    }
+
+    /// Takes and seals `next` and the broker's following batches, as far as they fit into a request.
+    fn take_request(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        node: usize,
+        mut next: NextBatch,
+        now_ns: u64,
+    ) -> Vec<Batch> {
+        let (mut batches, mut size) = (Vec::with_capacity(1), RequestSize::new(run));
+        loop {
+            let mut batch = self.way.buffer.take(next.partition).expect("the batch is queued");
+            if !batch.is_closed {
+                self.partitioner.on_sent(batch.plain_bytes);
+            }
+            if !batch.was_sent() {
+                self.seal(run, tally, &mut batch, now_ns);
+            }
+            size.add(batch.encoded().bytes().len());
+            batches.push(batch);
+            match run.plan.request_bytes.and_then(|_| self.way.next_for(run, node)) {
+                Some(other) if size.fits(other.plain_bytes) => next = other,
+                _ => return batches,
+            }
+        }
     }
 
     fn tick_closed(
@@ -291,23 +325,26 @@ impl Producer {
         let led = run.leaders.led_within(node, &self.partitions);
         let (mut batches, mut size) = (Vec::new(), RequestSize::new(run));
         for _ in led {
-            let fits = size.fits(run.plan.batch_bytes.max(self.draw.value_bytes));
+            let fits = size.fits(run.plan.batch_bytes.max(self.writer.value_bytes));
             if !fits || tally.bytes_sent >= run.bytes_max || !self.may_push() {
                 break;
             }
             let partition = self.way.next_in_turn(node, led);
-            if self.way.route(run, partition).is_none() {
+            if self.way.buffer.queue_len(partition) > 0
+                || self.way.blocker(run, node, partition, None).is_some()
+            {
                 continue;
             }
-            loop {
+            let mut batch = self.open_batch(run, tally, partition, now_ns, now_ns);
+            while !batch.is_closed && self.may_push() {
                 if run.plan.keys > 0 {
-                    self.draw.key = self.key_for(run, partition);
+                    self.writer.key = self.key_for(run, partition);
                 }
-                if self.append(run, tally, partition, now_ns) != Append::Added || !self.may_push() {
-                    break;
+                if self.writer.append(run, tally, &mut batch, now_ns) != Append::NoSpace {
+                    self.add_to_transaction();
                 }
             }
-            let batch = self.close(run, tally, partition);
+            self.seal(run, tally, &mut batch, now_ns);
             size.add(batch.encoded().bytes().len());
             batches.push(batch);
         }
@@ -317,113 +354,39 @@ impl Producer {
     /// A random key that belongs to `partition`, or the partition's number if there are too few keys.
     fn key_for(&mut self, run: &RunContext, partition: usize) -> u64 {
         let count = self.partitions.len() as u64;
-        (partition - self.partitions.start) as u64 + count * self.random.below((run.plan.keys / count).max(1))
+        (partition - self.partitions.start) as u64
+            + count * self.writer.random.below((run.plan.keys / count).max(1))
     }
 
-    /// The partition for the next record. Like Kafka's clients, it avoids leaderless partitions for records without a key.
+    /// The partition for the next record.
     fn partition(&mut self, run: &RunContext) -> usize {
         if run.plan.keys > 0 {
-            return self.partitions.start + (self.draw.key % self.partitions.len() as u64) as usize;
+            return self.partitions.start + (self.writer.key % self.partitions.len() as u64) as usize;
         }
-        if self.way.route(run, self.sticky).is_none() {
-            let mut others = (1..self.partitions.len()).map(|steps| self.after_sticky(steps));
-            self.sticky = others.find(|other| self.way.route(run, *other).is_some()).unwrap_or(self.sticky);
-        }
-        self.sticky
+        let buffer = &self.way.buffer;
+        let queue_len = |partition| (!run.leaders.is_offline(partition)).then(|| buffer.queue_len(partition));
+        self.partitioner.choose(buffer.longest_queue(), queue_len)
     }
 
-    fn after_sticky(&self, steps: usize) -> usize {
-        self.partitions.start + (self.sticky - self.partitions.start + steps) % self.partitions.len()
-    }
-
-    fn append(
-        &mut self,
+    /// An empty batch for a record that was scheduled at `planned_ns`.
+    fn open_batch(
+        &self,
         run: &RunContext,
         tally: &mut RunCounters,
         partition: usize,
         planned_ns: u64,
-    ) -> Append {
-        let open = self.open.get_or_open(partition, || OpenBatch {
-            template: run.buffers.template(&run.plan),
+        now_ns: u64,
+    ) -> Batch {
+        // The ledger covers a batch only once it is sent or given up.
+        let queued = self.way.buffer.last(partition).map_or(0, Batch::end_sequence);
+        Batch {
+            partition,
+            first_sequence: tally.ledger(partition, self.index).next.max(queued),
             planned: run.buffers.times(),
             ready_ns: planned_ns + run.plan.linger.as_nanos() as u64,
-            first_sequence: tally.ledger(partition, self.index).next,
-            bytes: 0,
-        });
-        let key = (run.plan.keys > 0).then_some(self.draw.key);
-        if !open.template.fits(self.draw.value_bytes, key.is_some()) {
-            open.ready_ns = open.ready_ns.min(planned_ns);
-            return Append::NoSpace;
-        }
-        let sequence = open.first_sequence + open.template.count() as u64;
-        let stamp = Stamp {
-            run: run.id,
-            producer: self.index as u32,
-            sequence,
-            planned_ns: run.stamp_ns(planned_ns),
-        };
-        open.template_mut().push(&stamp, key, self.draw.value_bytes, &run.filler);
-        if matches!(run.pace, Pace::Open { .. }) {
-            open.planned.push(planned_ns);
-        }
-        let bytes = self.draw.value_bytes as u64 + if key.is_some() { KEY_BYTES as u64 } else { 0 };
-        open.bytes += bytes;
-        tally.records_sent += 1;
-        tally.bytes_sent += bytes;
-        if let Some(transactor) = &mut self.transactor {
-            transactor.take_record();
-        }
-        self.drawn += 1;
-        self.draw = draw(run, self.drawn, &mut self.random);
-        if open.template.fits(run.plan.sizes.min, key.is_some()) {
-            return Append::Added;
-        }
-        open.ready_ns = open.ready_ns.min(planned_ns);
-        Append::Filled
-    }
-
-    /// Sends a partition's open batch, or queues it if there is no leader. Returns false if the connection is busy or the
-    /// queue is full.
-    fn send(
-        &mut self,
-        run: &RunContext,
-        tally: &mut RunCounters,
-        partition: usize,
-        due_ns: u64,
-        now_ns: u64,
-    ) -> Result<bool, LoadError> {
-        let Some(node) = self.way.route(run, partition) else {
-            let can_queue = self.way.can_queue(run);
-            if can_queue {
-                let batch = self.close(run, tally, partition);
-                self.way.queue(batch);
-            }
-            return Ok(can_queue);
-        };
-        let Some(free_ns) = self.way.free_since(run, node) else { return Ok(false) };
-        let mut batches = vec![self.close(run, tally, partition)];
-        if run.plan.request_bytes.is_some() {
-            self.drain(run, tally, node, &mut batches);
-        }
-        self.dispatch(run, tally, node, batches, due_ns.max(free_ns)..now_ns)?;
-        Ok(true)
-    }
-
-    /// Adds a broker's other open batches to a request, oldest first, as far as they fit.
-    fn drain(&mut self, run: &RunContext, tally: &mut RunCounters, node: usize, batches: &mut Vec<Batch>) {
-        let mut size = RequestSize::new(run);
-        size.add(batches[0].encoded().bytes().len());
-        let others =
-            self.open.oldest_first().filter(|(partition, _)| self.way.route(run, *partition) == Some(node));
-        let others: Vec<_> =
-            others.map(|(partition, open)| (partition, open.template.plain_bytes())).collect();
-        for (partition, plain_bytes) in others {
-            if !size.fits(plain_bytes) {
-                break;
-            }
-            let batch = self.close(run, tally, partition);
-            size.add(batch.encoded().bytes().len());
-            batches.push(batch);
+            expires_ns: now_ns + run.plan.limits.delivery_timeout_ns(),
+            template: Some(run.buffers.template(&run.plan)),
+            ..Batch::default()
         }
     }
 
@@ -443,62 +406,37 @@ impl Producer {
             counts.bytes_in = batches.iter().map(|batch| batch.bytes).sum();
             tally.records_acked += counts.records_in;
         }
-        tally.recorder.count_records(batches[0].partition, delay.end, counts);
         self.way.send(node, run, tally, batches)?;
+        tally.recorder.count(delay.end, counts);
         Ok(())
     }
 
-    /// Seals a partition's open batch.
-    fn close(&mut self, run: &RunContext, tally: &mut RunCounters, partition: usize) -> Batch {
-        let mut open = self.open.take(partition).expect("only an open batch is sent");
-        if partition == self.sticky {
-            self.sticky = self.after_sticky(1);
-        }
-        let (first_sequence, records) = (open.first_sequence, open.template.count() as u64);
-        tally.ledger(partition, self.index).next = first_sequence + records;
-        // Sequence numbers of a producer wrap at 2^31 (KIP-98).
-        let base_sequence = if self.id < 0 { -1 } else { (first_sequence & 0x7FFF_FFFF) as i32 };
+    /// Numbers, compresses and checksums a batch that is about to be sent for the first time.
+    fn seal(&mut self, run: &RunContext, tally: &mut RunCounters, batch: &mut Batch, now_ns: u64) {
+        batch.close(now_ns);
+        tally.ledger(batch.partition, self.index).next = batch.end_sequence();
         let sender = match &mut self.transactor {
-            Some(transactor) => transactor.seal(partition, records),
-            None => BatchProducer { id: self.id, epoch: self.epoch, base_sequence, is_transactional: false },
+            Some(transactor) => transactor.seal(batch.partition, batch.records),
+            None => self.way.sequencer.seal(batch),
         };
-        open.template_mut().seal(
+        batch.template_mut().seal(
             sender,
             tally.wall_ms,
             run.plan.codec,
             &mut run.buffers.compressor.borrow_mut(),
         );
-        Batch {
-            partition,
-            first_sequence,
-            records,
-            bytes: open.bytes,
-            planned: open.planned,
-            sent_ns: 0,
-            template: Some(open.template),
-            refused: ErrorCode::None,
-        }
     }
 
     /// Whether every record scheduled before `end_ns` has been sent and completed.
     pub(super) fn is_drained(&self, run: &RunContext, tally: &RunCounters, end_ns: u64) -> bool {
         let planned =
             self.schedule.as_ref().is_none_or(|s| s.due_ns() >= end_ns) || tally.bytes_sent >= run.bytes_max;
-        planned && self.open.len() == 0 && self.way.is_clear() && !self.is_in_transaction()
+        planned && self.way.is_clear() && !self.is_in_transaction()
     }
 
     /// Gives up unacknowledged records and those scheduled before `end_ns` but never sent. Their latency counts up to
     /// `now_ns`; otherwise a broker that stops responding would look as fast as before.
     pub(super) fn abandon(mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64, end_ns: u64) {
-        let unsent = |tally: &mut RunCounters, planned_ns| {
-            tally.recorder.latency(LatencyKind::Response, planned_ns, planned_ns, now_ns);
-        };
-        for (partition, open) in self.open.into_batches() {
-            tally.recorder.batch_latency(partition, &open.planned, 0, now_ns);
-            let ledger = tally.ledger(partition, self.index);
-            ledger.next += open.template.count() as u64;
-            ledger.unsure.insert(open.first_sequence..ledger.next);
-        }
         self.way.abandon(run, tally, now_ns);
         while let Some(schedule) = &mut self.schedule
             && schedule.due_ns() < end_ns
@@ -506,16 +444,9 @@ impl Producer {
             tally.planned(schedule.due_ns());
             // Records held back by the byte limit say nothing about the broker.
             if tally.bytes_sent < run.bytes_max {
-                unsent(tally, schedule.due_ns());
+                tally.recorder.latency(LatencyKind::Response, schedule.due_ns(), schedule.due_ns(), now_ns);
             }
             schedule.advance();
         }
-    }
-}
-
-fn draw(run: &RunContext, drawn: u64, random: &mut Random) -> PendingRecord {
-    PendingRecord {
-        value_bytes: sizes::draw(run.plan.sizes, &run.plan.size_weights, random),
-        key: run.keys.draw(drawn, random),
     }
 }

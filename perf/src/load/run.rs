@@ -160,9 +160,13 @@ pub(super) struct RunCounters {
     pub(super) strays: Vec<(usize, usize)>,
     /// Partitions that lost their leader under load, and the longest time that a batch of each waited for a response, ns.
     pub(super) waits: BTreeMap<usize, u64>,
+    /// The longest wait of a batch that was given up.
+    pub(super) abandoned_wait_ns: u64,
     window: std::ops::Range<u64>,
     /// Records planned within the window.
     pub(super) records_planned: u64,
+    /// Of those, the records that were late past the end of the window although the buffer had space.
+    pub(super) records_missed: u64,
     pub(super) wall_ms: i64,
 }
 
@@ -190,8 +194,10 @@ impl RunCounters {
             errors: BTreeMap::new(),
             strays: Vec::new(),
             waits: BTreeMap::new(),
+            abandoned_wait_ns: 0,
             window: u64::MAX..u64::MAX,
             records_planned: 0,
+            records_missed: 0,
             wall_ms: super::clock::wall_ms(),
         }
     }
@@ -216,6 +222,7 @@ impl RunCounters {
             unanswered: self.unanswered,
             errors: self.errors.clone(),
             records_planned: self.records_planned,
+            records_missed: self.records_missed,
             started_unix_ms: started.then(|| (run.stamp_ns(self.window.start) / 1_000_000) as i64),
             transactions: run.transactions.map(|protocol| (protocol.number(), self.commits.clone())),
             groups: run.plan.membership.map(|_| self.group_stats.clone()),
@@ -223,6 +230,7 @@ impl RunCounters {
             failovers: failed_over
                 .map(|partition| (partition, self.waits.get(&partition).copied().unwrap_or(0)))
                 .collect(),
+            abandoned_wait_ns: self.abandoned_wait_ns,
             threads: vec![usage],
             setup: self.setup,
             max_records_per_s: self.max_records_per_s,
@@ -253,6 +261,11 @@ impl RunCounters {
     pub(super) fn waited(&mut self, partition: usize, ns: u64) {
         let longest = self.waits.entry(partition).or_default();
         *longest = ns.max(*longest);
+    }
+
+    /// Has the event loop look for new leaders of all partitions of a broker.
+    pub(super) fn lose_broker(&mut self, run: &RunContext, node: usize) {
+        self.strays.extend(run.leaders.led(node).iter().map(|partition| (*partition, node)));
     }
 
     /// A request of a transaction is sent again.

@@ -6,9 +6,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::access::ConnectionConfig;
 use super::batch_template::BatchTemplate;
-use super::client::{self, Client, ClientError};
 use super::clock::now_ns;
 use super::delay::Delay;
 use super::login::{self, LoginError, SaslSession};
@@ -89,21 +87,7 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    /// Connects and logs in (blocking), then never blocks again. Frames above `frame_bytes_max` are refused.
-    pub(super) fn connect(
-        address: &str,
-        access: &ConnectionConfig,
-        frame_bytes_max: usize,
-    ) -> Result<Socket, ClientError> {
-        let parts = match access.sasl {
-            None => (client::open(address, access)?, None),
-            Some(_) => Client::connect(address, access)?.into_parts(),
-        };
-        Socket::of(parts, frame_bytes_max)
-            .map_err(|source| ClientError::Connect { address: address.to_owned(), source })
-    }
-
-    /// Takes over a connection on which nothing is under way.
+    /// Takes over a connection with no request in flight. Frames above `frame_bytes_max` are refused.
     pub(super) fn of(
         (stream, session): (Stream, Option<SaslSession>),
         frame_bytes_max: usize,

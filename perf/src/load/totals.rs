@@ -47,6 +47,9 @@ pub struct Totals {
     pub errors: BTreeMap<i16, u64>,
     /// In an open loop: records scheduled within the window.
     pub records_planned: u64,
+    /// Of those, the records that were late past the end of the window although the buffer had space.
+    #[serde(default)]
+    pub records_missed: u64,
     /// The start of the window, once it is known.
     pub started_unix_ms: Option<i64>,
     /// The transaction protocol, 1 or 2, and the commits within the window.
@@ -57,6 +60,9 @@ pub struct Totals {
     pub share_groups: Option<ShareStats>,
     /// Partitions that lost their leader, each with the longest wait for an acknowledgement in nanoseconds.
     pub failovers: BTreeMap<usize, u64>,
+    /// The longest wait of a batch that was given up. Its leader may be found to have failed later, or by another slice.
+    #[serde(default)]
+    pub abandoned_wait_ns: u64,
     /// One entry per generator thread.
     pub threads: Vec<ThreadUsage>,
     /// Known to the slice that wrote the first records.
@@ -82,6 +88,8 @@ impl Totals {
         self.records_acked += other.records_acked;
         self.unanswered += other.unanswered;
         self.records_planned += other.records_planned;
+        self.records_missed += other.records_missed;
+        self.abandoned_wait_ns = self.abandoned_wait_ns.max(other.abandoned_wait_ns);
         for (code, records) in &other.errors {
             *self.errors.entry(*code).or_default() += records;
         }

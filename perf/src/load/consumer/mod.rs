@@ -29,7 +29,6 @@ use self::log_source::LogSource;
 use self::queue_source::QueueSource;
 use self::source::RecordSource;
 use super::LoadError;
-use super::client::CALL_TIMEOUT;
 use super::group::cleanup::leave_and_delete;
 use super::run::{RunContext, RunCounters};
 use super::socket::{Socket, SocketError};
@@ -69,7 +68,11 @@ impl Consumer {
             one_way: assignment.one_way,
             source,
             connections: Vec::new(),
-            request_timeout: if assignment.role == Role::ReadBack { DRAIN_TIMEOUT } else { CALL_TIMEOUT },
+            request_timeout: if assignment.role == Role::ReadBack {
+                DRAIN_TIMEOUT
+            } else {
+                fetch_timeout(run)
+            },
             stopped: false,
             out: Writer::new(),
         }
@@ -104,7 +107,7 @@ impl Consumer {
 
     /// Signals the end of the load. Repeating consumers stop, and the others read to the end.
     pub(super) fn drain(&mut self) {
-        self.request_timeout = DRAIN_TIMEOUT;
+        self.request_timeout = self.request_timeout.min(DRAIN_TIMEOUT);
         self.stopped = matches!(self.role, Role::Again | Role::CatchUp);
         self.source.drain();
     }
@@ -142,7 +145,7 @@ impl Consumer {
             }
             if self.deadline_ns(node, run) <= now_ns {
                 // A broker that is only slow gets the full time on the next attempt.
-                self.request_timeout = CALL_TIMEOUT;
+                self.request_timeout = fetch_timeout(run);
                 self.disconnect(node, run, tally, SocketError::Io(ErrorKind::TimedOut.into()).into())?;
             }
         }
@@ -212,10 +215,16 @@ impl Consumer {
         }
         if self.connections[node].take().is_some() {
             self.source.on_disconnect(node, tally);
-            tally.strays.extend(run.leaders.led(node).iter().map(|partition| (*partition, node)));
+            tally.lose_broker(run, node);
         }
         Ok(())
     }
+}
+
+/// The request timeout starts when the broker may no longer wait for records.
+fn fetch_timeout(run: &RunContext) -> Duration {
+    Duration::from_nanos(run.plan.limits.request_timeout_ns())
+        + Duration::from_millis(fetcher::FETCH_WAIT_MS as u64)
 }
 
 /// Removes the consumers from their groups and deletes the groups that become empty (blocking).

@@ -1,0 +1,58 @@
+//! A producer's record batch, from its first record until its acknowledgement.
+
+use std::rc::Rc;
+
+use wire::ErrorCode;
+
+use super::batch_template::BatchTemplate;
+
+/// A batch is sealed when it is first sent. A retry repeats the same bytes, which lets the broker detect a duplicate.
+#[derive(Debug, Default)]
+pub(super) struct Batch {
+    pub(super) partition: usize,
+    /// The sequence in the stamp of its first record.
+    pub(super) first_sequence: u64,
+    pub(super) records: u64,
+    /// Bytes of keys and values.
+    pub(super) bytes: u64,
+    /// Its encoded size before compression.
+    pub(super) plain_bytes: usize,
+    /// The scheduled time of each record, in an open loop.
+    pub(super) planned: Vec<u64>,
+    /// Whether it takes no more records.
+    pub(super) is_closed: bool,
+    /// When its linger time ends, or when it was closed if that was earlier.
+    pub(super) ready_ns: u64,
+    /// When its delivery timeout ends.
+    pub(super) expires_ns: u64,
+    /// When it was first sent; 0 before that.
+    pub(super) sent_ns: u64,
+    /// The producer epoch that it was sealed with.
+    pub(super) epoch: i16,
+    /// Its bytes, as long as they may have to be sent.
+    pub(super) template: Option<Rc<BatchTemplate>>,
+    /// The error in the latest response.
+    pub(super) refused: ErrorCode,
+}
+
+impl Batch {
+    pub(super) fn encoded(&self) -> &Rc<BatchTemplate> {
+        self.template.as_ref().expect("a batch keeps its buffer while it may be sent")
+    }
+
+    pub(super) fn template_mut(&mut self) -> &mut BatchTemplate {
+        self.template.as_mut().and_then(Rc::get_mut).expect("a batch is shared only after it is sealed")
+    }
+
+    pub(super) fn end_sequence(&self) -> u64 {
+        self.first_sequence + self.records
+    }
+
+    pub(super) fn was_sent(&self) -> bool {
+        self.sent_ns > 0
+    }
+
+    pub(super) fn close(&mut self, at_ns: u64) {
+        (self.is_closed, self.ready_ns) = (true, self.ready_ns.min(at_ns));
+    }
+}

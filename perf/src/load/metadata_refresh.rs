@@ -1,0 +1,88 @@
+//! Requests metadata while partitions lack a leader. Each request has its own thread, so a silent broker delays no other.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use super::client::{Client, ClientError};
+use super::provision;
+use super::run::RunContext;
+use super::topics::TopicsView;
+
+/// The delay between rounds is 1 % of the outage so far, within these bounds. Kafka's clients wait 100 ms from the start
+/// (`retry.backoff.ms`), which would count against the broker.
+const BACKOFF_MIN_NS: u64 = 5_000_000;
+const BACKOFF_MAX_NS: u64 = 100_000_000;
+
+/// How long a broker may take to respond before the next one is asked too.
+const HEDGE_NS: u64 = 50_000_000;
+
+/// A broker's index and its response.
+type MetadataResult = (usize, Result<TopicsView, ClientError>);
+
+#[derive(Debug)]
+pub(super) struct MetadataRefresh {
+    sender: Sender<MetadataResult>,
+    receiver: Receiver<MetadataResult>,
+    /// The brokers with a request in flight, and when it began.
+    pending: BTreeMap<usize, u64>,
+    /// The broker that was last asked in rotation.
+    turn: usize,
+    /// When a leader was last lost.
+    lost_ns: u64,
+    next_round_ns: u64,
+}
+
+impl MetadataRefresh {
+    pub(super) fn new() -> MetadataRefresh {
+        let (sender, receiver) = channel();
+        MetadataRefresh { sender, receiver, pending: BTreeMap::new(), turn: 0, lost_ns: 0, next_round_ns: 0 }
+    }
+
+    pub(super) fn is_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    /// Restarts the backoff.
+    pub(super) fn on_leader_lost(&mut self, now_ns: u64) {
+        self.lost_ns = now_ns;
+        self.next_round_ns = self.next_round_ns.min(now_ns + BACKOFF_MIN_NS);
+    }
+
+    /// If a round is due, asks the next broker in rotation, and those that must respond before they count as leaders.
+    pub(super) fn request(&mut self, run: &RunContext, now_ns: u64) -> io::Result<()> {
+        if now_ns < self.next_round_ns {
+            return Ok(());
+        }
+        self.next_round_ns = now_ns + ((now_ns - self.lost_ns) / 100).clamp(BACKOFF_MIN_NS, BACKOFF_MAX_NS);
+        run.leaders.unconfirmed().try_for_each(|node| self.ask(run, node, now_ns))?;
+        if self.pending.get(&self.turn).is_none_or(|began_ns| now_ns - began_ns >= HEDGE_NS) {
+            let mut turns = (1..=run.leaders.nodes()).map(|step| (self.turn + step) % run.leaders.nodes());
+            self.turn = turns.find(|node| !self.pending.contains_key(node)).unwrap_or(self.turn);
+            self.ask(run, self.turn, now_ns)?;
+        }
+        Ok(())
+    }
+
+    fn ask(&mut self, run: &RunContext, node: usize, now_ns: u64) -> io::Result<()> {
+        if self.pending.contains_key(&node) {
+            return Ok(());
+        }
+        let (sender, address) = (self.sender.clone(), run.leaders.address(node).to_owned());
+        let (topics, access) = (run.topics.clone(), run.plan.access.clone());
+        std::thread::Builder::new().name("leaders".to_string()).spawn(move || {
+            let view = Client::connect(&address, &access)
+                .and_then(|mut client| provision::refresh(&mut client, &topics));
+            // The receiver is gone if the run has ended.
+            let _ = sender.send((node, view));
+        })?;
+        self.pending.insert(node, now_ns);
+        Ok(())
+    }
+
+    pub(super) fn take_result(&mut self) -> Option<MetadataResult> {
+        let result = self.receiver.try_recv().ok()?;
+        self.pending.remove(&result.0);
+        Some(result)
+    }
+}

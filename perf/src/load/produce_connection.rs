@@ -1,0 +1,145 @@
+//! A producer's connection to one broker, and its requests in flight.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use wire::{ApiKey, Message, Reader, Records, RequestHeader, ResponseHeader, produce};
+
+use super::LoadError;
+use super::batch::Batch;
+use super::produce_request::{self, BatchResult};
+use super::run::RunContext;
+use super::socket::{Socket, SocketError};
+
+/// From this version on, a broker responds at once and then mutes the connection for the throttle time (KIP-219).
+const CLIENT_THROTTLES_FROM: i16 = 6;
+
+/// A Produce request that awaits its response.
+#[derive(Debug)]
+pub(super) struct InflightRequest {
+    correlation_id: i32,
+    pub(super) sent_ns: u64,
+    /// At most one per partition, in ascending partition order.
+    pub(super) batches: Vec<Batch>,
+}
+
+impl InflightRequest {
+    pub(super) fn batch(&self, partition: usize) -> Option<&Batch> {
+        self.batches
+            .binary_search_by_key(&partition, |batch| batch.partition)
+            .ok()
+            .map(|at| &self.batches[at])
+    }
+}
+
+/// The connection to one leader.
+#[derive(Debug)]
+pub(super) struct ProduceConnection {
+    pub(super) socket: Socket,
+    pub(super) inflight: VecDeque<InflightRequest>,
+    /// Since when it has been able to accept a request.
+    pub(super) free_ns: u64,
+    correlation_id: i32,
+    /// In a closed loop, the position in the rotation over this leader's partitions.
+    pub(super) turn: usize,
+    /// The end of a throttle or retry backoff. Until then, no queued batch is sent and no request times out.
+    pub(super) backoff_until_ns: u64,
+    /// When a request last timed out and the connection stayed open; 0 after any response.
+    pub(super) timed_out_ns: u64,
+    /// Partitions that are unrouted until the next response, to keep their batches in order.
+    pub(super) held: Vec<usize>,
+}
+
+impl ProduceConnection {
+    pub(super) fn new(socket: Socket, turn: usize, now_ns: u64) -> ProduceConnection {
+        ProduceConnection {
+            socket,
+            inflight: VecDeque::new(),
+            free_ns: now_ns,
+            correlation_id: 0,
+            turn,
+            backoff_until_ns: 0,
+            timed_out_ns: 0,
+            held: Vec::new(),
+        }
+    }
+
+    /// When the oldest request times out. It never does with a single broker, where there is no other leader to find.
+    pub(super) fn deadline_ns(&self, run: &RunContext) -> u64 {
+        match self.inflight.front() {
+            Some(oldest) if run.leaders.are_several() => {
+                oldest.sent_ns.max(self.timed_out_ns).max(self.backoff_until_ns)
+                    + run.plan.limits.request_timeout_ns()
+            }
+            _ => u64::MAX,
+        }
+    }
+
+    /// Awaits a response to the request that was just written.
+    pub(super) fn await_response(&mut self, batches: Vec<Batch>, sent_ns: u64) {
+        self.inflight.push_back(InflightRequest { correlation_id: self.correlation_id, sent_ns, batches });
+    }
+
+    pub(super) fn write(
+        &mut self,
+        run: &RunContext,
+        transactional_id: Option<&str>,
+        batches: &[Batch],
+    ) -> Result<(), SocketError> {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let header = RequestHeader {
+            api_key: ApiKey::Produce,
+            api_version: run.produce_version,
+            correlation_id: self.correlation_id,
+            client_id: Some(run.plan.access.client_id().into()),
+        };
+        let mut out = run.buffers.request.borrow_mut();
+        out.clear();
+        let records =
+            batches.iter().map(|b| (b.partition, Records::Splice { bytes: b.encoded().bytes().len() }));
+        produce_request::with_request(
+            &run.topics,
+            run.plan.acks.code(),
+            (run.plan.limits.request_timeout_ns() / 1_000_000) as i32,
+            transactional_id,
+            records,
+            |request| {
+                header.frame(request, &mut out);
+            },
+        );
+        self.socket.send(|outgoing| {
+            outgoing.head.extend_from_slice(out.head());
+            let spliced = out.splices().iter().zip(batches);
+            outgoing.batches.extend(spliced.map(|(splice, batch)| (splice.at, Rc::clone(batch.encoded()))));
+        })
+    }
+
+    /// The oldest request with its results, if its response has been received.
+    pub(super) fn take_response(
+        &mut self,
+        run: &RunContext,
+        now_ns: u64,
+    ) -> Result<Option<(InflightRequest, Vec<BatchResult>)>, LoadError> {
+        if !self.socket.is_idle() {
+            // The next frame may complete a re-authentication that blocks the connection.
+            self.free_ns = now_ns;
+        }
+        let Some(frame) = self.socket.frame()? else { return Ok(None) };
+        let mut reader = Reader::new(frame);
+        let header = ResponseHeader::decode(ApiKey::Produce, run.produce_version, &mut reader)?;
+        let request = self.inflight.front().filter(|request| request.correlation_id == header.correlation_id);
+        let request = request.ok_or(LoadError::Unexpected { what: "a Produce response out of order" })?;
+        let response = produce::Response::decode(run.produce_version, &mut reader)?;
+        let results =
+            produce_request::results(&run.topics, &response, request.batches.iter().map(|b| b.partition))?;
+        if response.throttle_time_ms > 0 && run.produce_version >= CLIENT_THROTTLES_FROM {
+            self.backoff_until_ns = now_ns + response.throttle_time_ms as u64 * 1_000_000;
+        }
+        self.socket.drop_frame();
+        self.timed_out_ns = 0;
+        if self.inflight.len() == run.plan.depth {
+            self.free_ns = now_ns;
+        }
+        Ok(self.inflight.pop_front().map(|request| (request, results)))
+    }
+}

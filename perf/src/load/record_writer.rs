@@ -1,0 +1,85 @@
+//! Draws the keys and sizes of one producer's records, and writes the records into batches.
+
+use super::batch::Batch;
+use super::batch_template::KEY_BYTES;
+use super::plan::Pace;
+use super::random::Random;
+use super::run::{RunContext, RunCounters};
+use super::sizes;
+use super::stamp::Stamp;
+
+/// The result of appending a record to a batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Append {
+    Added,
+    /// The record was added, and the batch is closed because no other will fit.
+    Filled,
+    /// The record did not fit, and the batch is closed.
+    NoSpace,
+}
+
+#[derive(Debug)]
+pub(super) struct RecordWriter {
+    /// The producer's index among those of all threads and workers.
+    producer: usize,
+    pub(super) random: Random,
+    /// The next record, which is drawn before it is known whether it fits.
+    pub(super) key: u64,
+    pub(super) value_bytes: usize,
+    /// Keys drawn so far.
+    drawn: u64,
+}
+
+impl RecordWriter {
+    pub(super) fn new(producer: usize, run: &RunContext, seed: u64) -> RecordWriter {
+        // Producers that go through all keys in turn start at different ones.
+        let drawn = producer as u64 * run.plan.keys / run.plan.producers as u64;
+        let mut writer = RecordWriter { producer, random: Random::new(seed), key: 0, value_bytes: 0, drawn };
+        writer.draw(run);
+        writer
+    }
+
+    fn draw(&mut self, run: &RunContext) {
+        self.value_bytes = sizes::draw(run.plan.sizes, &run.plan.size_weights, &mut self.random);
+        self.key = run.keys.draw(self.drawn, &mut self.random);
+        self.drawn += 1;
+    }
+
+    pub(super) fn append(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        batch: &mut Batch,
+        planned_ns: u64,
+    ) -> Append {
+        let (key, sequence) = ((run.plan.keys > 0).then_some(self.key), batch.end_sequence());
+        let template = batch.template_mut();
+        if !template.fits(self.value_bytes, key.is_some()) {
+            batch.close(planned_ns);
+            return Append::NoSpace;
+        }
+        let stamp = Stamp {
+            run: run.id,
+            producer: self.producer as u32,
+            sequence,
+            planned_ns: run.stamp_ns(planned_ns),
+        };
+        template.push(&stamp, key, self.value_bytes, &run.filler);
+        let has_space = template.fits(run.plan.sizes.min, key.is_some());
+        batch.plain_bytes = template.plain_bytes();
+        if matches!(run.pace, Pace::Open { .. }) {
+            batch.planned.push(planned_ns);
+        }
+        let bytes = self.value_bytes as u64 + if key.is_some() { KEY_BYTES as u64 } else { 0 };
+        batch.records += 1;
+        batch.bytes += bytes;
+        tally.records_sent += 1;
+        tally.bytes_sent += bytes;
+        self.draw(run);
+        if has_space {
+            return Append::Added;
+        }
+        batch.close(planned_ns);
+        Append::Filled
+    }
+}
