@@ -11,7 +11,7 @@ use crate::report::data::CheckVerdict;
 use crate::report::generator::GeneratorThread;
 use crate::report::groups::ConsumerGroups;
 use crate::report::json::{Check, Percentiles, Rates, RunReport, Transactions, Validity};
-use crate::report::validity::{is_late, is_taken, kept_up};
+use crate::report::validity::{blames_generator, is_taken, kept_up, was_mostly_idle};
 
 /// A thread that works for this share of the time has no headroom for bursts, so requests queue in the generator.
 const SATURATED_SHARE: f64 = 0.9;
@@ -149,11 +149,14 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
         _ => 1.0,
     };
     let mut reasons = Vec::from_iter(missing_workers(outcome));
-    if is_late(late_share) && open {
-        reasons.push(format!(
-            "{:.1} % of sends were more than 1 ms behind schedule: the generator could not keep up",
-            late_share * 100.0
-        ));
+    if blames_generator(late_share, achieved_share, is_saturated(outcome)) && open {
+        let why = if was_mostly_idle(outcome.threads.iter().map(|thread| thread.busy_share)) {
+            "the generator was mostly idle, so it probably had to wait for a CPU"
+        } else {
+            "the generator could not keep up"
+        };
+        reasons
+            .push(format!("{:.1} % of sends were more than 1 ms behind schedule: {why}", late_share * 100.0));
     }
     if !kept_up(achieved_share) && !outcome.interrupted && outcome.missing_workers.is_empty() {
         let why = if achieved_share < 1.0 && is_saturated(outcome) {

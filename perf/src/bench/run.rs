@@ -86,7 +86,7 @@ pub(super) fn exit_code(report: &RunReport, outcome: &Outcome) -> u8 {
     let verdict = report.verdict.exit_code();
     // A single worker leaves the limits that it cannot measure to `report merge`.
     let broken = report.slo.iter().any(|slo| !slo.held && (outcome.all_slices || slo.value.is_some()));
-    let is_late = verdict == exit::INVALID && validity::is_late(report.validity.late_share);
+    let is_late = verdict == exit::INVALID && validity::generator_was_late(report);
     match &outcome.failure {
         _ if verdict == exit::DATA_CHECK => verdict,
         Some(failure) => exit::of_load(failure),

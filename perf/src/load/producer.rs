@@ -23,6 +23,12 @@ use super::transaction::{NextRecord, Transactor};
 /// A send is late when it leaves this long after its batch was ready and the cluster could have taken it.
 pub const LATE_NS: u64 = 1_000_000;
 
+/// Whether the generator delayed a batch that was ready at `due_ns` and that the cluster held up until `free_ns`. A delay
+/// of less than a tenth of the cluster's does not count, because the latency is then still the cluster's.
+fn is_late(due_ns: u64, free_ns: u64, now_ns: u64) -> bool {
+    now_ns.saturating_sub(due_ns.max(free_ns)) > LATE_NS.max(free_ns.saturating_sub(due_ns) / 10)
+}
+
 /// Which queued batches start a request.
 #[derive(Clone, Copy, Debug)]
 enum SendRule {
@@ -263,7 +269,7 @@ impl Producer {
                 // A retry has no scheduled time that it could miss.
                 self.way.send(node, run, tally, batches)?;
             } else {
-                self.dispatch(run, tally, node, batches, due_ns.max(free_ns)..now_ns)?;
+                self.dispatch(run, tally, node, batches, is_late(due_ns, free_ns, now_ns), now_ns)?;
             }
         }
         Ok(())
@@ -308,7 +314,7 @@ impl Producer {
                 if batches.is_empty() {
                     break;
                 }
-                self.dispatch(run, tally, node, batches, now_ns..now_ns)?;
+                self.dispatch(run, tally, node, batches, false, now_ns)?;
             }
         }
         Ok(())
@@ -390,24 +396,24 @@ impl Producer {
         }
     }
 
-    /// Sends and counts a request. `delay` runs from the earliest time at which it could have been sent until now.
+    /// Sends and counts a request.
     fn dispatch(
         &mut self,
         run: &RunContext,
         tally: &mut RunCounters,
         node: usize,
         batches: Vec<Batch>,
-        delay: Range<u64>,
+        is_late: bool,
+        now_ns: u64,
     ) -> Result<(), LoadError> {
-        let late_sends = u64::from(delay.end.saturating_sub(delay.start) > LATE_NS);
-        let mut counts = Counts { sends: 1, late_sends, ..Counts::default() };
+        let mut counts = Counts { sends: 1, late_sends: u64::from(is_late), ..Counts::default() };
         if run.plan.acks == Acks::None {
             counts.records_in = batches.iter().map(|batch| batch.records).sum();
             counts.bytes_in = batches.iter().map(|batch| batch.bytes).sum();
             tally.records_acked += counts.records_in;
         }
         self.way.send(node, run, tally, batches)?;
-        tally.recorder.count(delay.end, counts);
+        tally.recorder.count(now_ns, counts);
         Ok(())
     }
 
@@ -448,5 +454,17 @@ impl Producer {
             }
             schedule.advance();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_send_is_late_only_if_the_generator_caused_its_delay() {
+        let late = |free_ms: u64, now_ms: u64| is_late(100 * LATE_NS, free_ms * LATE_NS, now_ms * LATE_NS);
+        assert!(late(0, 102) && late(105, 107) && late(1_100, 1_300));
+        assert!(!late(0, 101) && !late(105, 106) && !late(1_100, 1_150));
     }
 }

@@ -124,6 +124,9 @@ fn failover(seen: &Failover) -> String {
         Some(lost) => format!("{} lost", units::grouped(lost)),
         None => "data loss unknown (records were not read again)".to_string(),
     };
+    if seen.pause_ms == 0.0 {
+        return format!("{what}: no pause was measured, because no record waited for a new leader · {lost}");
+    }
     format!("{what}: producers waited {} at most · {lost}", units::latency((seen.pause_ms * 1e6) as u64))
 }
 
@@ -164,5 +167,7 @@ mod tests {
             sentences(&document),
             ["2 partitions changed leader: producers waited 812 ms at most · 1,200 lost"]
         );
+        document.failover.iter_mut().for_each(|seen| seen.pause_ms = 0.0);
+        assert!(sentences(&document)[0].contains("no pause was measured"));
     }
 }

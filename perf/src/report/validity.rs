@@ -19,6 +19,26 @@ pub fn is_late(late_share: f64) -> bool {
     late_share > LATE_SHARE_MAX
 }
 
+/// Whether late sends spoiled a run. If the cluster fell behind a generator that had time to spare, the result is the
+/// cluster's even though some sends were late.
+pub fn blames_generator(late_share: f64, achieved_share: f64, is_saturated: bool) -> bool {
+    is_late(late_share) && (is_saturated || achieved_share >= ACHIEVED_SHARE_MIN)
+}
+
+/// [`blames_generator`] for a report.
+pub fn generator_was_late(document: &RunReport) -> bool {
+    blames_generator(
+        document.validity.late_share,
+        document.validity.achieved_share,
+        document.generator.bottleneck,
+    )
+}
+
+/// Whether threads with these busy shares were too idle for the load to explain late sends.
+pub fn was_mostly_idle(busy_shares: impl Iterator<Item = f64>) -> bool {
+    busy_shares.reduce(f64::max).is_some_and(|busiest| busiest < 0.5)
+}
+
 /// Whether the machine's host took more CPU time than a run can do without.
 pub fn is_taken(steal_share: f64) -> bool {
     steal_share > STEAL_SHARE_MAX
@@ -46,7 +66,7 @@ pub fn is_only_taken(document: &RunReport) -> bool {
 pub fn is_only_steal(document: &RunReport) -> bool {
     let validity = &document.validity;
     let is_open_loop = document.load.arrivals.records_per_s().is_some();
-    let late_from_steal = is_open_loop && is_late(validity.late_share) && !document.generator.bottleneck;
+    let late_from_steal = is_open_loop && generator_was_late(document) && !document.generator.bottleneck;
     document.verdict == Verdict::Invalid
         && is_taken(validity.steal_share.unwrap_or(0.0))
         && validity.reasons.len() == 1 + usize::from(late_from_steal)
@@ -67,7 +87,7 @@ pub fn rest(document: &RunReport) -> Option<InvalidRunAdvice> {
         return None;
     }
     let validity = &document.validity;
-    let (taken, late) = (is_taken(validity.steal_share.unwrap_or(0.0)), is_late(validity.late_share));
+    let (taken, late) = (is_taken(validity.steal_share.unwrap_or(0.0)), generator_was_late(document));
     let mut holds = Vec::new();
     if document.check.verdict == CheckVerdict::Passed {
         let read = units::grouped(document.check.found.read);
@@ -90,7 +110,7 @@ pub fn rest(document: &RunReport) -> Option<InvalidRunAdvice> {
 /// Suggested commands with their reasons, for an invalid run that reached `records_per_s`.
 fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)> {
     let validity = &document.validity;
-    let (taken, late) = (is_taken(validity.steal_share.unwrap_or(0.0)), is_late(validity.late_share));
+    let (taken, late) = (is_taken(validity.steal_share.unwrap_or(0.0)), generator_was_late(document));
     if document.generator.workers.iter().any(|worker| worker.lost) {
         return vec![(
             "check the hosts of the lost workers and repeat the run".to_string(),
@@ -101,7 +121,10 @@ fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)>
     let rate = document.load.arrivals.records_per_s().unwrap_or(records_per_s);
     let half = ("rate", format!("{:.0}", (rate / 2.0).max(1.0)));
     let produces = document.throughput.records > 0;
-    if produces && (taken || late) {
+    if late && !taken && was_mostly_idle(document.generator.threads.iter().map(|thread| thread.busy_share)) {
+        let why = "stop other programs on this host, or use one with free CPUs, and repeat the run";
+        next.push((why.to_string(), command(document, "", &[])));
+    } else if produces && (taken || late) {
         let why = if taken {
             "halve the load to reduce CPU steal time"
         } else {
@@ -155,6 +178,7 @@ pub fn next_text(next: &[(String, String)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::report::generator::GeneratorThread;
     use crate::report::sample;
 
     /// A sample run with these shares, as its report would have it.
@@ -209,6 +233,22 @@ mod tests {
         assert!(rest.holds.iter().all(|holds| !holds.contains("upper bound")), "{rest:?}");
         assert!(rest.next[0].1.starts_with("ringlog bench search"), "{rest:?}");
         assert!(!rest.next[0].1.contains("--rate"), "{rest:?}");
+    }
+
+    #[test]
+    fn only_a_busy_generator_is_advised_to_lower_its_load() {
+        for (achieved_share, busy_share, advice) in [
+            (0.5, 0.1, "find the highest rate"),
+            (1.0, 0.1, "stop other programs"),
+            (0.5, 0.95, "halve the load"),
+        ] {
+            let mut document = run(0.0, achieved_share);
+            (document.validity.late_share, document.generator.bottleneck) = (0.05, busy_share > 0.9);
+            document.generator.threads =
+                vec![GeneratorThread { worker: 0, cpu: None, busy_share, cpu_seconds: 1.0 }];
+            let next = rest(&document).expect("it is invalid").next;
+            assert!(next.len() == 1 && next[0].0.starts_with(advice), "{next:?}");
+        }
     }
 
     #[test]

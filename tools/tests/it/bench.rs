@@ -270,9 +270,7 @@ fn files_of_the_openmessaging_benchmark_run_as_they_are() {
 fn one_of_three_brokers_is_killed_and_the_report_says_what_that_cost() {
     let dir = directory();
     let load = ["--rate", "1000", "--warmup", "200ms", "--duration", "2s", "--disk-budget", "50MiB"];
-    // Records without a key go to other partitions meanwhile: unless one was under way, nobody would wait.
-    let (_, report) =
-        bench_with(dir.path(), &[&["--nodes", "3", "--kill-one", "--keys", "1000"][..], &load].concat());
+    let (_, report) = bench_with(dir.path(), &[&["--nodes", "3", "--kill-one"][..], &load].concat());
     let out = dir.path().join("run");
     let (cluster, failover) = (&report["cluster"], &report["failover"]);
     assert_eq!((&cluster["brokers"], &cluster["replicas"]), (&3.into(), &3.into()));

@@ -23,6 +23,8 @@ use crate::load::cluster_events::ClusterEventKind;
 use crate::load::plan::{Acks, Mode, Pace, Plan};
 use crate::load::{Failover, Outcome, Phase, run};
 
+mod silence;
+
 /// How long the dead leader is still named, until when nobody is, and until when the next one refuses.
 const NAMED: Duration = Duration::from_millis(30);
 const NOBODY: Duration = Duration::from_millis(60);
@@ -111,7 +113,9 @@ impl Brokers {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let header = BatchHeader::peek(batch).expect("a batch");
-        let (producer, sequence) = (header.producer_id(), header.base_sequence());
+        // Each epoch has its own sequences.
+        let (producer, sequence) =
+            (header.producer_id() << 16 | i64::from(header.producer_epoch()), header.base_sequence());
         if let Some(offset) = self.known.get(&(partition, producer, sequence)) {
             return Ok(*offset);
         }
