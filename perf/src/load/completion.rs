@@ -39,9 +39,7 @@ fn time_records(batch: &Batch, run: &RunContext, now_ns: u64, tally: &mut RunCou
     if run.leaders.were_missed(batch.partition, due_ns) {
         tally.waited(batch.partition, now_ns.saturating_sub(due_ns));
     }
-    for &planned_ns in &batch.planned {
-        tally.recorder.latency(LatencyKind::Response, planned_ns, planned_ns, now_ns);
-    }
+    tally.recorder.batch_latency(batch.partition, &batch.planned, batch.sent_ns, now_ns);
 }
 
 /// Records the service time of the request that carried `batch`. In a closed loop, that is also the response time.
@@ -50,9 +48,15 @@ pub(super) fn time_request(batch: &Batch, now_ns: u64, tally: &mut RunCounters) 
     let from_ns = tally.window_start_ns().min(now_ns).max(batch.sent_ns);
     let planned_ns = batch.planned.first().copied().unwrap_or(from_ns);
     if batch.planned.is_empty() {
-        tally.recorder.latency(LatencyKind::Response, planned_ns, batch.sent_ns, now_ns);
+        tally.recorder.request_latency(
+            batch.partition,
+            LatencyKind::Response,
+            planned_ns,
+            batch.sent_ns,
+            now_ns,
+        );
     }
-    tally.recorder.latency(LatencyKind::Service, planned_ns, batch.sent_ns, now_ns);
+    tally.recorder.request_latency(batch.partition, LatencyKind::Service, planned_ns, batch.sent_ns, now_ns);
 }
 
 pub(super) fn acknowledge(
@@ -64,7 +68,7 @@ pub(super) fn acknowledge(
 ) {
     time_records(&batch, run, now_ns, tally);
     let counts = Counts { records_in: batch.records, bytes_in: batch.bytes, ..Counts::default() };
-    tally.recorder.count(now_ns, counts);
+    tally.recorder.count_records(batch.partition, now_ns, counts);
     tally.records_acked += batch.records;
     let end = &mut tally.ends[batch.partition];
     *end = (*end).max(base_offset + batch.records as i64);

@@ -412,9 +412,8 @@ impl Producer {
             counts.bytes_in = batches.iter().map(|batch| batch.bytes).sum();
             tally.records_acked += counts.records_in;
         }
-        self.way.send(node, run, tally, batches)?;
-        tally.recorder.count(now_ns, counts);
-        Ok(())
+        tally.recorder.count_records(batches[0].partition, now_ns, counts);
+        self.way.send(node, run, tally, batches)
     }
 
     /// Numbers, compresses and checksums a batch that is about to be sent for the first time.
