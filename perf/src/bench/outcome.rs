@@ -149,7 +149,8 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
         _ => 1.0,
     };
     let mut reasons = Vec::from_iter(missing_workers(outcome));
-    if blames_generator(late_share, achieved_share, is_saturated(outcome)) && open {
+    let was_late = open && blames_generator(late_share, achieved_share, is_saturated(outcome));
+    if was_late {
         let why = if was_mostly_idle(outcome.threads.iter().map(|thread| thread.busy_share)) {
             "the generator was mostly idle, so it probably had to wait for a CPU"
         } else {

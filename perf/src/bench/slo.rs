@@ -139,6 +139,22 @@ impl Slo {
         document.pointer(&format!("/{}", self.key.replace('.', "/")))?.as_f64()
     }
 
+    /// Whether the true figure may be higher, because it depends on records that were never acknowledged or on a failover
+    /// that no record waited for.
+    fn is_lower_bound(&self, value: f64, outcome: &Outcome) -> bool {
+        let failed = outcome.unanswered + outcome.errors.iter().map(|(_, records)| records).sum::<u64>();
+        if self.key == "failover.pause_ms" {
+            return failed > 0 || value == 0.0;
+        }
+        let times_records = self.key.starts_with("produce.") || self.key.starts_with("end_to_end_us.");
+        let tail_share =
+            split_percentile(&self.key).map_or(0.0, |(_, percentile)| 1.0 - percentile.quantile());
+        // Too few failures to fill a tenth of the tail barely move a percentile.
+        times_records
+            && Unit::of(&self.key) == Unit::Microseconds
+            && failed as f64 > outcome.measured.counts.records_in as f64 * tail_share / 10.0
+    }
+
     fn judge(&self, document: &Value, run: &Run, outcome: &Outcome) -> SloResult {
         let value = self.value(document, run, outcome);
         let holds = |value: f64| match self.order {
@@ -147,6 +163,10 @@ impl Slo {
             LimitOperator::Above => value > self.limit,
             LimitOperator::AtLeast => value >= self.limit,
         };
+        // A lower bound can violate a limit, but cannot show that it holds.
+        let is_ceiling = matches!(self.order, LimitOperator::Below | LimitOperator::AtMost);
+        let value =
+            value.filter(|value| !(is_ceiling && holds(*value) && self.is_lower_bound(*value, outcome)));
         let (key, limit) = (self.key.clone(), self.text.clone());
         SloResult { key, limit, value, held: !run.document.partial && value.is_some_and(holds) }
     }
@@ -215,6 +235,20 @@ mod tests {
 
     fn held(limit: &str) -> bool {
         result(limit, &sample::run(1)).held
+    }
+
+    #[test]
+    fn records_that_were_never_acknowledged_do_not_satisfy_a_limit() {
+        let plan = settle(&LoadOptions::default(), &LoadOptions::default(), "t".to_owned()).plan;
+        let (run, mut outcome) = (sample::run(1), PartialRun::new(&plan).outcome());
+        outcome.measured.counts.records_in = 1_000;
+        let keys =
+            ["produce.response_us.p50", "produce.response_us.p99", "end_to_end_us.max", "failover.pause_ms"];
+        let slos = keys.map(|key| Slo::new(key, "< 60s").expect("a limit"));
+        for (unanswered, expected) in [(0, [true; 4]), (20, [true, false, false, false])] {
+            outcome.unanswered = unanswered;
+            assert_eq!(judge(&slos, &run, &outcome).iter().map(|slo| slo.held).collect::<Vec<_>>(), expected);
+        }
     }
 
     #[test]

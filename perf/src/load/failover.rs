@@ -21,7 +21,7 @@ impl EventLoop<'_> {
         self.poll_connections(now_ns)?;
         if !self.tally.strays.is_empty() {
             self.tally.strays.drain(..).for_each(|(partition, node)| self.run.leaders.lose(partition, node));
-self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
+            self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
             self.refresh.on_leader_lost(now_ns);
             self.wake_all();
         }
@@ -33,7 +33,7 @@ self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
                     // The broker that failed may be cut off from the others and still name itself.
                     let may_be_stale = self.run.leaders.confirm(node);
                     if !may_be_stale && self.run.leaders.learn(&view, now_ns) {
-self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
+                        self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
                         self.reconnect()?;
                     }
                 }

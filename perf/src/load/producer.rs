@@ -269,7 +269,14 @@ impl Producer {
                 // A retry has no scheduled time that it could miss.
                 self.way.send(node, run, tally, batches)?;
             } else {
-                self.dispatch(run, tally, node, batches, is_late(due_ns, free_ns, now_ns), now_ns)?;
+                self.dispatch(
+                    run,
+                    tally,
+                    node,
+                    batches,
+                    is_late(ready_ns, free_ns.max(due_ns), now_ns),
+                    now_ns,
+                )?;
             }
         }
         Ok(())

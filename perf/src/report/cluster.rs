@@ -118,7 +118,7 @@ fn failover(seen: &Failover) -> String {
         Some(KilledBroker { node, led, after_s }) => {
             format!("broker {node}, the leader of {}, was killed after {after_s:.1} s", partitions(led))
         }
-        None => format!("{} changed leader", partitions(seen.partitions)),
+        None => format!("{} had a leader change or outage", partitions(seen.partitions)),
     };
     let lost = match seen.lost {
         Some(lost) => format!("{} lost", units::grouped(lost)),
@@ -165,7 +165,7 @@ mod tests {
         document.cluster = None;
         assert_eq!(
             sentences(&document),
-            ["2 partitions changed leader: producers waited 812 ms at most · 1,200 lost"]
+            ["2 partitions had a leader change or outage: producers waited 812 ms at most · 1,200 lost"]
         );
         document.failover.iter_mut().for_each(|seen| seen.pause_ms = 0.0);
         assert!(sentences(&document)[0].contains("no pause was measured"));

@@ -8,6 +8,9 @@ use super::{suggestion, units};
 /// The largest share of late sends in a valid run.
 const LATE_SHARE_MAX: f64 = 0.01;
 
+/// Late sends explain a slightly larger shortfall, because a stalled generator also leaves responses unread.
+const LATE_REACH: f64 = 1.1;
+
 /// The smallest share of the planned rate in a valid run.
 const ACHIEVED_SHARE_MIN: f64 = 0.99;
 
@@ -19,10 +22,10 @@ pub fn is_late(late_share: f64) -> bool {
     late_share > LATE_SHARE_MAX
 }
 
-/// Whether late sends spoiled a run. If the cluster fell behind a generator that had time to spare, the result is the
-/// cluster's even though some sends were late.
+/// Whether late sends spoiled a run. They did not if the generator had time to spare and the cluster fell further behind
+/// than they can explain.
 pub fn blames_generator(late_share: f64, achieved_share: f64, is_saturated: bool) -> bool {
-    is_late(late_share) && (is_saturated || achieved_share >= ACHIEVED_SHARE_MIN)
+    is_late(late_share) && (is_saturated || achieved_share + late_share * LATE_REACH >= ACHIEVED_SHARE_MIN)
 }
 
 /// [`blames_generator`] for a report.
@@ -240,6 +243,7 @@ mod tests {
         for (achieved_share, busy_share, advice) in [
             (0.5, 0.1, "find the highest rate"),
             (1.0, 0.1, "stop other programs"),
+            (0.95, 0.1, "stop other programs"),
             (0.5, 0.95, "halve the load"),
         ] {
             let mut document = run(0.0, achieved_share);
