@@ -163,12 +163,6 @@ impl BatchTemplate {
         }
     }
 
-    /// Records in it.
-    #[cfg(test)]
-    pub(super) fn count(&self) -> usize {
-        self.count
-    }
-
     /// Takes all records out; the buffer keeps its layout.
     pub(super) fn clear(&mut self) {
         self.count = 0;
