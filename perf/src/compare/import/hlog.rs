@@ -5,11 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail, ensure};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hdrhistogram::Histogram;
-use hdrhistogram::serialization::{DeserializeError, Deserializer};
 
 use super::argument::{InputArgument, TimeUnit};
+use super::histogram::{CORRUPT, decode};
 use crate::compare::overlay::SOURCES_MAX;
 use crate::compare::source::{Distribution, Operation, Source};
 use crate::report::data::latency_histogram;
@@ -117,16 +116,7 @@ fn split_interval(line: &str) -> Option<(&str, &str)> {
 }
 
 fn add_interval(total: &mut Histogram<u64>, payload: &str, unit: TimeUnit) -> anyhow::Result<()> {
-    const CORRUPT: &str = "the histogram is truncated or corrupt; remove this line to import the rest";
-    let bytes = BASE64_STANDARD.decode(payload).ok().context(CORRUPT)?;
-    let interval: Histogram<u64> = match Deserializer::new().deserialize(&mut bytes.as_slice()) {
-        Ok(interval) => interval,
-        Err(DeserializeError::InvalidCookie | DeserializeError::UnsupportedFeature) => {
-            bail!("only integer histograms in the V2 encoding are supported, not DoubleHistogram, V0 or V1")
-        }
-        Err(_) => bail!(CORRUPT),
-    };
-    for bucket in interval.iter_recorded() {
+    for bucket in decode(payload)?.iter_recorded() {
         let value = bucket.value_iterated_to();
         let ns = value.saturating_mul(unit.nanoseconds());
         ensure!(

@@ -3,10 +3,11 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `argument` | Parses `[NAME=]PATH[#OPTIONS]` |
-//! | `hlog` | HdrHistogram interval logs |
+//! | `hlog`, `histogram` | HdrHistogram interval logs, and the encoding of one interval |
 //! | `omb` | OpenMessaging Benchmark results |
 
 mod argument;
+mod histogram;
 mod hlog;
 mod omb;
 
