@@ -14,6 +14,9 @@ const UPDATE: &str = "UPDATE_DOCS=1 cargo test -p ringlog --test it commands_pag
 /// Smaller sets of shared options are repeated under each command, unless they are global.
 const SHARED_OPTIONS_MIN: usize = 3;
 
+/// A link to more shared options than this shows their heading instead of each flag.
+const LISTED_FLAGS_MAX: usize = 20;
+
 /// A table row that documents one argument.
 #[derive(Clone, PartialEq)]
 struct Row {
@@ -51,39 +54,51 @@ fn the_commands_page_matches_the_definitions() {
     assert!(committed == page, "docs/reference/commands.md is missing or stale: run {UPDATE}");
 }
 
+#[test]
+fn shared_options_are_described_under_their_first_command() {
+    let page = page();
+    let bench = page.split("\n## ringlog bench\n").nth(1).unwrap().split("\n### ").next().unwrap();
+    assert!(bench.contains("#### Load options of `ringlog bench`") && bench.contains("| `--linger <TIME>`"));
+    assert_eq!(page.matches("| `--mb-rate <MB>`").count(), 1);
+}
+
 fn page() -> String {
     let mut root = Cli::command().disable_help_subcommand(true);
     root.build();
     let mut sections = Vec::new();
     collect_sections(&mut root, "ringlog", &mut sections);
     let groups = shared_groups(&sections);
-    let title = |index: usize| format!("Group {}: {}", index + 1, groups[index].rows[0].heading);
 
     let mut blocks = vec![
         "# Command reference".to_owned(),
         format!("<!-- Generated; do not edit. To regenerate, run: {UPDATE} -->"),
         "Every command accepts `--help`. Options that several commands accept are described once, under \
-         [Shared options](#shared-options). For the keys of JSON output, see [Command output](command-output.md)."
+         the first of them. For the keys of JSON output, see [Command output](command-output.md)."
             .to_owned(),
     ];
     for section in sections {
         let mut own_rows = section.rows;
         let mut links = Vec::new();
-        for (index, group) in groups.iter().enumerate() {
-            if group.commands.contains(&section.name) {
-                own_rows.retain(|row| !group.rows.contains(row));
-                links.push(link(&group_label(group), &title(index)));
+        let mut tables: Vec<(String, Vec<Row>)> = Vec::new();
+        for group in groups.iter().filter(|group| group.commands.contains(&section.name)) {
+            own_rows.retain(|row| !group.rows.contains(row));
+            let title = group_title(group);
+            if group.commands[0] != section.name {
+                links.push(link(&group_label(group), &title));
+            } else if let Some((_, rows)) = tables.iter_mut().find(|(other, _)| *other == title) {
+                rows.extend_from_slice(&group.rows);
+            } else {
+                tables.push((title, group.rows.clone()));
             }
         }
         blocks.extend([section.introduction, table(&own_rows)]);
         if !links.is_empty() {
-            blocks.push(format!("Shared options: {}.", links.join(", ")));
+            blocks.push(format!("Also accepts {}.", links.join(", ")));
         }
         blocks.push(section.notes);
-    }
-    blocks.push("## Shared options".to_owned());
-    for (index, group) in groups.iter().enumerate() {
-        blocks.extend([format!("### {}", title(index)), table(&group.rows)]);
+        for (title, rows) in tables {
+            blocks.extend([format!("#### {title}"), table(&rows)]);
+        }
     }
     blocks.retain(|block| !block.is_empty());
     blocks.join("\n\n") + "\n"
@@ -147,9 +162,17 @@ fn shared_groups(sections: &[Section]) -> Vec<OptionGroup> {
 
 fn group_label(group: &OptionGroup) -> String {
     let flags: Vec<&str> = group.rows.iter().filter_map(|row| row.flag.as_deref()).collect();
-    match flags.len() {
-        1 | 2 => format!("`{}`", flags.join("`, `")),
-        count => format!("`{}` and {} more", flags[0], count - 1),
+    if flags.len() <= LISTED_FLAGS_MAX {
+        format!("`{}`", flags.join("`, `"))
+    } else {
+        format!("the {}", group_title(group).to_lowercase())
+    }
+}
+
+fn group_title(group: &OptionGroup) -> String {
+    match group.rows[0].heading.as_str() {
+        "Options" => format!("Options of `{}`", group.commands[0]),
+        heading => format!("{heading} options of `{}`", group.commands[0]),
     }
 }
 
