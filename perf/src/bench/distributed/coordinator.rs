@@ -1,8 +1,8 @@
 //! Runs one load on `--hosts`, and presents the workers as a single source of progress and results.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, channel};
-use std::time::Duration;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::{Duration, Instant};
 
 use super::args::DistributedArgs;
 use super::protocol::{CoordinatorMessage, Job, WorkerError, WorkerMessage};
@@ -16,8 +16,12 @@ use crate::report::generator::WorkerFacts;
 /// How often the stop flag and the timeouts are checked.
 const POLL: Duration = Duration::from_millis(100);
 
+/// With OpenSSH's default `MaxStartups`, a jump host starts to drop connections at ten pending logins. This leaves room for
+/// its other users.
+const PENDING_LOGINS_MAX: usize = 8;
+
 struct WorkerState {
-    /// `None` once the connection has ended.
+    /// `None` before the login and once the connection has ended.
     link: Option<RemoteWorker>,
     summary: WorkerSummary,
     /// Stands in for the result if the worker is lost.
@@ -28,8 +32,10 @@ struct WorkerState {
 
 /// The workers of one load. Dropping it disconnects and thereby stops them.
 pub(super) struct Coordinator<'a> {
+    args: DistributedArgs,
     job: Job,
     workers: Vec<WorkerState>,
+    sender: Sender<(usize, LinkEvent)>,
     events: Receiver<(usize, LinkEvent)>,
     merger: ProgressMerger,
     errors: Vec<WorkerError>,
@@ -38,19 +44,19 @@ pub(super) struct Coordinator<'a> {
 }
 
 impl<'a> Coordinator<'a> {
-    /// Connects to all hosts in parallel. `job` is completed with each worker's index and clock offset.
-    pub(super) fn connect(
+    /// `job` is completed with each worker's index and clock offset.
+    pub(super) fn new(
         args: &DistributedArgs,
         plan: &Plan,
         job: Job,
         owns_topics: &'a AtomicBool,
-    ) -> anyhow::Result<Coordinator<'a>> {
-        let ((sender, events), clock) = (channel(), CommonClock::new(0));
+    ) -> Coordinator<'a> {
+        let (sender, events) = channel();
         let mut workers = Vec::new();
         for (index, host) in args.hosts.iter().enumerate() {
             let facts = WorkerFacts { index: index as u32, host: host.clone(), ..WorkerFacts::default() };
             workers.push(WorkerState {
-                link: Some(RemoteWorker::connect(args, index, clock, sender.clone())?),
+                link: None,
                 summary: WorkerSummary { facts, clock_error_us: None },
                 partial: PartialRun::new(plan),
                 records_measured: 0,
@@ -58,7 +64,17 @@ impl<'a> Coordinator<'a> {
             });
         }
         let merger = ProgressMerger::new(workers.len());
-        Ok(Coordinator { job, workers, events, merger, errors: Vec::new(), load_started: false, owns_topics })
+        Coordinator {
+            args: args.clone(),
+            job,
+            workers,
+            sender,
+            events,
+            merger,
+            errors: Vec::new(),
+            load_started: false,
+            owns_topics,
+        }
     }
 
     /// Runs the load until every worker has finished or is lost.
@@ -67,12 +83,9 @@ impl<'a> Coordinator<'a> {
         stop: &AtomicBool,
         watch: &mut dyn FnMut(&Self, Progress),
     ) -> anyhow::Result<Outcome> {
-        // Waits for the remaining hosts after a failure, so that one attempt reports all unusable hosts.
-        while self.links().any(|link| link.clock_offset().is_none()) {
-            if stop.load(Ordering::Relaxed) {
-                return Ok(self.workers[0].partial.outcome());
-            }
-            self.step();
+        self.connect(stop)?;
+        if stop.load(Ordering::Relaxed) {
+            return Ok(self.workers[0].partial.outcome());
         }
         if let Some(error) = self.error() {
             return Err(error.into_error());
@@ -90,6 +103,32 @@ impl<'a> Coordinator<'a> {
             }
         }
         self.outcome()
+    }
+
+    /// Logs in to the hosts, a few at a time. After a failure it goes on until `--ssh-timeout`, so that one attempt
+    /// usually reports all unusable hosts.
+    fn connect(&mut self, stop: &AtomicBool) -> anyhow::Result<()> {
+        let (clock, started) = (CommonClock::new(0), Instant::now());
+        let mut waiting = 0..self.workers.len();
+        while !stop.load(Ordering::Relaxed) {
+            let pending = self.links().filter(|link| link.clock_offset().is_none()).count();
+            if pending < PENDING_LOGINS_MAX
+                && (self.errors.is_empty() || started.elapsed() < self.args.timeout())
+                && let Some(index) = waiting.next()
+            {
+                let link = RemoteWorker::connect(&self.args, index, clock, self.sender.clone())?;
+                self.workers[index].link = Some(link);
+            } else if pending > 0 {
+                self.step();
+            } else {
+                break;
+            }
+        }
+        if let Some(error) = self.errors.last_mut().filter(|_| !waiting.is_empty()) {
+            error.message +=
+                &format!("; the hosts from {} on were not tried", self.args.hosts[waiting.start]);
+        }
+        Ok(())
     }
 
     pub(super) fn summaries(&self) -> Vec<WorkerSummary> {

@@ -99,7 +99,7 @@ impl Role {
             *workers.lock().unwrap_or_else(PoisonError::into_inner) = coordinator.summaries();
         };
         let mut coordinator =
-            Coordinator::connect(&args.distributed, &settled.plan, job(args, settled)?, owns_topics)?;
+            Coordinator::new(&args.distributed, &settled.plan, job(args, settled)?, owns_topics);
         let outcome = coordinator.run(stop, &mut |coordinator, progress| {
             publish(coordinator);
             watch(progress);
