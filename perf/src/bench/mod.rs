@@ -8,7 +8,8 @@
 //! | `topic_profile` | Options that differ between the topics of a run |
 //! | `workload` | Loading and listing workload files |
 //! | `builtin` | Workloads and broker definitions embedded in the binary |
-//! | `omb`, `properties` | OpenMessaging Benchmark workload and driver files |
+//! | `omb` | OpenMessaging Benchmark workload and driver files |
+//! | `properties`, `client_config` | Producer and consumer properties, and `--apply-properties` |
 //! | `quantity` | Parsing of durations, sizes and other option values |
 //! | `resolve` | Merges flags, workload file and defaults into a plan |
 //! | `disk` | Checks free space before and during a run |
@@ -57,6 +58,7 @@ mod backlog;
 mod broker_events;
 pub(crate) mod builtin;
 pub mod child;
+mod client_config;
 mod cluster;
 mod cpu_claims;
 mod cpu_stats;
@@ -210,6 +212,10 @@ pub struct BenchArgs {
     /// Kafka driver file for an OpenMessaging Benchmark workload
     #[arg(long, value_name = "FILE", requires = "workload")]
     pub driver: Option<PathBuf>,
+    /// Use the producer and consumer properties in --command-config and -X, such as acks and linger.ms. They override
+    /// the workload, and flags override them
+    #[arg(long)]
+    pub apply_properties: bool,
     /// Test these running Kafka-compatible brokers instead of starting a local one
     #[arg(long, short, value_name = "HOST:PORT", visible_alias = "bootstrap-server", value_delimiter = ',', value_parser = crate::address::broker_address)]
     pub brokers: Vec<String>,

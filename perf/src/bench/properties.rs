@@ -1,122 +1,164 @@
-//! Translates the properties of Kafka's Java clients into load options.
+//! Translates the properties of Java and librdkafka clients into load options, for driver files and `--command-config`.
 
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail};
-use clap::ValueEnum;
+use anyhow::Context;
 
 use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::quantity::{Bytes, DurationArg};
-use crate::security::secrets::redacted;
 
 /// Kafka's default `auto.commit.interval.ms`.
-const AUTO_COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+const AUTO_COMMIT_INTERVAL: DurationArg = DurationArg(Duration::from_secs(5));
 
-/// The names and values in a block of properties.
-pub(super) fn read(text: &str) -> Vec<(String, String)> {
-    let line = |line: &str| {
-        let line = line.trim();
-        if line.is_empty() || line.starts_with(['#', '!']) {
-            return None;
-        }
-        let (name, value) = line.split_once(['=', ':']).unwrap_or((line, ""));
-        Some((name.trim().to_string(), value.trim().to_string()))
-    };
-    text.lines().filter_map(line).collect()
+/// The kind of client that reads a property.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Client {
+    Producer,
+    Consumer,
 }
 
-/// Applies the client properties of a driver file. Returns those without an equivalent, as `NAME=VALUE`.
+/// A property that has an equivalent load option.
+pub(super) struct ClientProperty {
+    /// Java's name, followed by librdkafka's aliases.
+    names: &'static [&'static str],
+    pub(super) option: &'static str,
+    expected: &'static str,
+    /// Returns `None` for an invalid value.
+    set: fn(&mut LoadOptions, &str) -> Option<()>,
+}
+
+const BYTES: &str = "a number of bytes";
+const MILLISECONDS: &str = "a number of milliseconds";
+const BOOLEAN: &str = "true or false";
+
+const PRODUCER: &[ClientProperty] = &[
+    property(&["acks", "request.required.acks"], "acks", "all, 1 or 0", |o, v| {
+        set(&mut o.acks, v.parse().ok())
+    }),
+    property(&["batch.size"], "batch-size", BYTES, |o, v| {
+        set(&mut o.batch_size, Some(Bytes(bytes(v)?.0.max(1))))
+    }),
+    property(&["max.request.size"], "request-size", BYTES, |o, v| set(&mut o.request_size, bytes(v))),
+    property(&["linger.ms", "queue.buffering.max.ms"], "linger", MILLISECONDS, |o, v| {
+        set(&mut o.linger, millis(v))
+    }),
+    property(
+        &["compression.type", "compression.codec"],
+        "compression",
+        "none, gzip, snappy, lz4 or zstd",
+        |o, v| set(&mut o.compression, v.parse().ok()),
+    ),
+    property(&["enable.idempotence"], "idempotence", BOOLEAN, |o, v| set(&mut o.idempotence, v.parse().ok())),
+    property(&["max.in.flight.requests.per.connection", "max.in.flight"], "depth", "a number", |o, v| {
+        set(&mut o.depth, v.parse().ok())
+    }),
+    property(&["buffer.memory"], "buffer-memory", BYTES, |o, v| set(&mut o.buffer_memory, bytes(v))),
+    property(&["queue.buffering.max.kbytes"], "buffer-memory", "a number of KiB", |o, v| {
+        set(&mut o.buffer_memory, bytes(v)?.0.checked_mul(1 << 10).map(Bytes))
+    }),
+    property(&["request.timeout.ms"], "request-timeout", MILLISECONDS, |o, v| {
+        set(&mut o.request_timeout, millis(v))
+    }),
+    property(&["delivery.timeout.ms", "message.timeout.ms"], "delivery-timeout", MILLISECONDS, |o, v| {
+        set(&mut o.delivery_timeout, millis(v))
+    }),
+];
+
+/// Applied in this order.
+const CONSUMER: &[ClientProperty] = &[
+    property(&["fetch.max.bytes"], "fetch-max-bytes", BYTES, limit_fetch),
+    property(
+        &["max.partition.fetch.bytes", "fetch.message.max.bytes"],
+        "fetch-max-bytes",
+        BYTES,
+        limit_fetch,
+    ),
+    property(&["max.poll.records"], "max-poll-records", "a number", |o, v| {
+        set(&mut o.max_poll_records, v.parse().ok())
+    }),
+    property(&["group.protocol"], "group-protocol", "classic or consumer", |o, v| {
+        let protocols = [GroupProtocolArg::Classic, GroupProtocolArg::Consumer];
+        set(&mut o.group_protocol, protocols.into_iter().find(|protocol| protocol.to_string() == v))
+    }),
+    property(&["auto.commit.interval.ms"], "commit-interval", MILLISECONDS, |o, v| {
+        set(&mut o.commit_interval, millis(v))
+    }),
+    // Without automatic commits, the application decides when to commit, so the workload's interval stays.
+    property(&["enable.auto.commit"], "commit-interval", BOOLEAN, |o, v| {
+        let enabled: bool = v.parse().ok()?;
+        o.commit_interval = enabled.then(|| o.commit_interval.unwrap_or(AUTO_COMMIT_INTERVAL));
+        Some(())
+    }),
+    // Redpanda's fork of OMB uses this to space manual commits. A negative value means no delay.
+    property(&["offsetCommitLingerMs"], "commit-interval", MILLISECONDS, |o, v| {
+        let millis = u64::try_from(v.parse::<i64>().ok()?).unwrap_or(0);
+        o.commit_interval.get_or_insert(DurationArg(Duration::from_millis(millis)));
+        Some(())
+    }),
+];
+
+const fn property(
+    names: &'static [&'static str],
+    option: &'static str,
+    expected: &'static str,
+    set: fn(&mut LoadOptions, &str) -> Option<()>,
+) -> ClientProperty {
+    ClientProperty { names, option, expected, set }
+}
+
+impl Client {
+    fn properties(self) -> &'static [ClientProperty] {
+        match self {
+            Client::Producer => PRODUCER,
+            Client::Consumer => CONSUMER,
+        }
+    }
+
+    pub(super) fn find(self, name: &str) -> Option<&'static ClientProperty> {
+        self.properties().iter().find(|property| property.names.contains(&name))
+    }
+}
+
+/// The property of either client.
+pub(super) fn find(name: &str) -> Option<&'static ClientProperty> {
+    Client::Producer.find(name).or(Client::Consumer.find(name))
+}
+
+/// Applies the last value of each property of `client`.
 ///
 /// # Errors
-/// An invalid value, or a property that must be given with a flag instead.
+/// An invalid value. It is not quoted, because a stray line continuation can join a secret to it.
 pub(super) fn apply(
     options: &mut LoadOptions,
-    common: &str,
-    producer: &str,
-    consumer: &str,
-) -> anyhow::Result<Vec<String>> {
-    let mut commits = AutoCommit { enabled: false, interval: AUTO_COMMIT_INTERVAL };
-    let mut ignored = Vec::new();
-    for (text, for_producer, for_consumer) in
-        [(common, true, true), (producer, true, false), (consumer, false, true)]
-    {
-        for (name, value) in read(text) {
-            check_supported(&name, &value)?;
-            let property = || redacted(&format!("{name}={value}"));
-            let applied = (for_producer
-                && apply_to_producer(options, &name, &value).with_context(property)?)
-                || (for_consumer
-                    && apply_to_consumer(options, &mut commits, &name, &value).with_context(property)?);
-            if !applied {
-                ignored.push(property());
-            }
+    client: Client,
+    given: &[(String, String)],
+) -> anyhow::Result<()> {
+    let manual_commit_interval = options.commit_interval.take();
+    for property in client.properties() {
+        if let Some((name, value)) = given.iter().rfind(|(name, _)| property.names.contains(&name.as_str())) {
+            (property.set)(options, &value.trim().to_ascii_lowercase())
+                .with_context(|| format!("invalid value of {name}: expected {}", property.expected))?;
         }
     }
-    if commits.enabled {
-        options.commit_interval = Some(DurationArg(commits.interval));
-    }
-    Ok(ignored)
-}
-
-/// `enable.auto.commit` and `auto.commit.interval.ms`, which may appear in either order.
-struct AutoCommit {
-    enabled: bool,
-    interval: Duration,
-}
-
-fn check_supported(name: &str, value: &str) -> anyhow::Result<()> {
-    if name.starts_with("sasl.")
-        || name.starts_with("ssl.")
-        || (name == "security.protocol" && value != "PLAINTEXT")
-    {
-        // The value may be a secret.
-        bail!(
-            "{name}: TLS and SASL settings are not supported in a driver file; pass them with --command-config"
-        );
-    }
-    if name == "transactional.id" {
-        bail!("{name}={value}: not supported in a driver file; remove it and use --transactional");
-    }
+    options.commit_interval = options.commit_interval.or(manual_commit_interval);
     Ok(())
 }
 
-fn apply_to_producer(options: &mut LoadOptions, name: &str, value: &str) -> anyhow::Result<bool> {
-    match name {
-        "acks" => options.acks = Some(value.parse().map_err(anyhow::Error::msg)?),
-        "batch.size" => options.batch_size = Some(Bytes(value.parse::<u64>()?.max(1))),
-        "max.request.size" => options.request_size = Some(Bytes(value.parse()?)),
-        "linger.ms" => options.linger = Some(DurationArg(Duration::from_millis(value.parse()?))),
-        "compression.type" => options.compression = Some(value.parse().map_err(anyhow::Error::msg)?),
-        "enable.idempotence" => options.idempotence = Some(value.to_ascii_lowercase().parse()?),
-        "max.in.flight.requests.per.connection" => options.depth = Some(value.parse()?),
-        _ => return Ok(false),
-    }
-    Ok(true)
+fn set<T>(option: &mut Option<T>, value: Option<T>) -> Option<()> {
+    *option = Some(value?);
+    Some(())
 }
 
-fn apply_to_consumer(
-    options: &mut LoadOptions,
-    commits: &mut AutoCommit,
-    name: &str,
-    value: &str,
-) -> anyhow::Result<bool> {
-    match name {
-        "fetch.max.bytes" | "max.partition.fetch.bytes" => {
-            let smallest = options.fetch_max_bytes.map_or(u64::MAX, |bytes| bytes.0).min(value.parse()?);
-            options.fetch_max_bytes = Some(Bytes(smallest));
-        }
-        "group.protocol" => {
-            let protocol = GroupProtocolArg::from_str(value, true);
-            options.group_protocol = Some(protocol.map_err(|_| anyhow!("expected classic or consumer"))?);
-        }
-        "enable.auto.commit" => commits.enabled = value.to_ascii_lowercase().parse()?,
-        "auto.commit.interval.ms" => commits.interval = Duration::from_millis(value.parse()?),
-        // Redpanda's fork uses this to space manual commits. A negative value means no delay.
-        "offsetCommitLingerMs" => {
-            let millis = u64::try_from(value.parse::<i64>()?).unwrap_or(0);
-            options.commit_interval = Some(DurationArg(Duration::from_millis(millis)));
-        }
-        _ => return Ok(false),
-    }
-    Ok(true)
+fn bytes(value: &str) -> Option<Bytes> {
+    value.parse().ok().map(Bytes)
+}
+
+/// librdkafka accepts fractions.
+fn millis(value: &str) -> Option<DurationArg> {
+    Duration::try_from_secs_f64(value.parse().ok()?).ok().map(|time| DurationArg(time / 1_000))
+}
+
+fn limit_fetch(options: &mut LoadOptions, value: &str) -> Option<()> {
+    let smallest = options.fetch_max_bytes.map_or(u64::MAX, |limit| limit.0).min(bytes(value)?.0);
+    set(&mut options.fetch_max_bytes, Some(Bytes(smallest)))
 }

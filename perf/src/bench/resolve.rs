@@ -1,5 +1,5 @@
-//! Builds a plan from load options. Flags override the workload file, which overrides the defaults. Each value is
-//! recorded with its origin for the report.
+//! Builds a plan from load options. The order of precedence is flags, client properties, workload file, defaults.
+//! Each value is recorded with its origin for the report.
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -107,14 +107,19 @@ impl OptionResolver<'_> {
         name: &str,
         of: impl Fn(&LoadOptions) -> &Option<T>,
     ) -> Option<T> {
-        let (value, origin) = match (of(self.flags), of(self.file)) {
-            (Some(value), _) => (value, Origin::Flag),
-            (None, Some(value)) => (value, Origin::Workload),
-            (None, None) => return None,
-        };
-        let value = value.clone();
+        let (value, origin) = self.given(of)?;
         self.note(name, &value, origin);
         Some(value)
+    }
+
+    /// The value with the highest precedence, without recording it.
+    fn given<T: Clone>(&self, of: impl Fn(&LoadOptions) -> &Option<T>) -> Option<(T, Origin)> {
+        let layers = [
+            (Some(self.flags), Origin::Flag),
+            (self.file.properties.as_deref(), Origin::File),
+            (Some(self.file), Origin::Workload),
+        ];
+        layers.into_iter().find_map(|(options, origin)| Some((of(options?).clone()?, origin)))
     }
 
     fn note(&mut self, name: &str, value: &impl Display, origin: Origin) {
@@ -232,7 +237,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
 fn producer_limits(p: &mut OptionResolver<'_>, plan: &Plan) -> ProducerLimits {
     let defaults = ProducerLimits::for_producers(plan.producers, plan.batch_bytes);
     let buffer = p.pick("buffer-memory", |k| &k.buffer_memory, || Bytes(defaults.buffer_bytes as u64));
-    let given = p.flags.delivery_timeout.or(p.file.delivery_timeout);
+    let given = p.given(|k| &k.delivery_timeout).map(|(timeout, _)| timeout);
     let request_max = given.map_or(Duration::MAX, |delivery| delivery.0.saturating_sub(plan.linger));
     let request = DurationArg(defaults.request_timeout.min(request_max));
     let request_timeout = p.pick("request-timeout", |k| &k.request_timeout, || request).0;

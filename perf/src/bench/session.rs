@@ -18,7 +18,7 @@ use super::profile::Profiler;
 use super::quantity::DurationArg;
 use super::resolve::{ResolvedLoad, settle};
 use super::target::Target;
-use super::{BenchArgs, cluster, describe, workload};
+use super::{BenchArgs, client_config, cluster, describe, workload};
 use crate::exit;
 use crate::load::access::ConnectionConfig;
 use crate::load::client::Client;
@@ -67,6 +67,7 @@ impl BenchSession {
         raise_open_file_limit();
         let mut args = args.clone();
         let file = workload::of(&args)?;
+        args.security.properties.retain(|assignment| !client_config::is_load_property(assignment));
         let sets: Vec<String> = file.broker_config.iter().map(ToString::to_string).collect();
         if args.brokers.is_empty() && !args.null {
             args.set.splice(0..0, sets);
@@ -296,7 +297,9 @@ fn access(args: &BenchArgs, file: &LoadOptions) -> anyhow::Result<(ConnectionCon
         return Ok((security.read()?.access, None));
     }
     if args.security.is_given() {
-        eprintln!("note    --command-config and -X apply only to --brokers; use --tls for a local broker");
+        eprintln!(
+            "note    connection settings in --command-config and -X apply only to --brokers; use --tls for a local broker"
+        );
     }
     let certificate = (tls == Some(true)).then(Certificate::new).transpose()?;
     let properties = certificate.iter().map(Certificate::trust).collect();

@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use clap::{Args, Command};
 
 use super::load_options::{GroupProtocolArg, LoadOptions, PACES};
-use super::{BenchArgs, builtin, omb};
+use super::{BenchArgs, builtin, client_config, omb};
 use crate::exit::UsageError;
 use crate::text;
 
@@ -78,8 +78,12 @@ pub(super) fn of(args: &BenchArgs) -> anyhow::Result<LoadOptions> {
     let flags = &args.knobs;
     // Leaders in a running cluster can change at any time, and only idempotent producers retry.
     file.prefer_idempotence |= !args.brokers.is_empty();
+    for note in client_config::merge(args, &mut file).map_err(UsageError::because)? {
+        eprintln!("note    {note}");
+    }
     let needs_groups = flags.commit_interval.is_some() || flags.group_per_topic == Some(true);
-    let protocol = flags.group_protocol.or(file.group_protocol);
+    let property = file.properties.as_ref().and_then(|options| options.group_protocol);
+    let protocol = flags.group_protocol.or(property).or(file.group_protocol);
     if needs_groups && matches!(protocol, None | Some(GroupProtocolArg::Share)) {
         bail!(UsageError::new(
             "--commit-interval and --group-per-topic require --group-protocol classic or consumer"

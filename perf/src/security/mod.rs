@@ -37,6 +37,7 @@ use crate::address::broker_address;
 use crate::exit::UsageError;
 use crate::load::access::ConnectionConfig;
 use names::Key;
+pub(crate) use names::displayed as displayed_name;
 use settings::Settings;
 
 /// The variable that stands for `--command-config`.
@@ -93,6 +94,17 @@ impl SecurityArgs {
     #[must_use]
     pub fn sets_brokers(&self) -> bool {
         self.properties.iter().any(|flag| matches!(settings::parse_flag(flag), Ok(Some((Key::Brokers, ..)))))
+    }
+
+    /// The properties that are not connection settings, first those of the file and then those of `-X`. References in
+    /// their values are not resolved.
+    pub(crate) fn other_properties(&self) -> anyhow::Result<Vec<(String, String)>> {
+        let mut all =
+            self.command_config.as_deref().map(secrets::properties).transpose()?.unwrap_or_default();
+        let flags = self.properties.iter().filter_map(|flag| flag.split_once('='));
+        all.extend(flags.map(|(name, value)| (name.trim().to_owned(), value.to_owned())));
+        all.retain(|(name, _)| names::key(name).is_none() && !names::NEEDLESS.contains(&name.as_str()));
+        Ok(all)
     }
 
     /// Reads the file, and the keys and secrets that are named.

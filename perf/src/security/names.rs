@@ -104,8 +104,8 @@ pub(super) fn key(name: &str) -> Option<Key> {
 
 /// A name from a property file, or a placeholder if it does not look like a setting. A secret that was pasted without line
 /// continuations is parsed as a series of names.
-pub(super) fn displayed(name: &str) -> &str {
-    let is_plausible = name.contains('.')
+pub(crate) fn displayed(name: &str) -> &str {
+    let is_plausible = (name.contains('.') || ["acks", "debug", "partitioner", "retries"].contains(&name))
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c));
     if is_plausible || key(name).is_some() { name } else { "[hidden]" }
 }

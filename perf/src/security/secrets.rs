@@ -1,9 +1,11 @@
 //! Values that lie elsewhere, and secrets kept out of the process list and of reports.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Error, anyhow};
 use auth::config_file;
@@ -16,8 +18,18 @@ const MOVED: &str = "HIDDEN_ARGUMENT_";
 
 /// The settings in a Java property file, in its order.
 pub(super) fn properties(path: &Path) -> anyhow::Result<Vec<(String, String)>> {
+    // A pipe, as in `--command-config <(...)`, would be empty when read again.
+    static PIPES: Mutex<BTreeMap<PathBuf, Vec<(String, String)>>> = Mutex::new(BTreeMap::new());
+    let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(entries) = pipes.get(path) {
+        return Ok(entries.clone());
+    }
     let entries = config_file::read_properties(path).map_err(Error::msg)?;
-    Ok(entries.into_iter().map(|(name, value)| (name, value.trim().to_owned())).collect())
+    let entries: Vec<_> = entries.into_iter().map(|(name, value)| (name, value.trim().to_owned())).collect();
+    if !path.is_file() {
+        pipes.insert(path.to_owned(), entries.clone());
+    }
+    Ok(entries)
 }
 
 /// A value with its references replaced: `${env:NAME}`, `${file:PATH:KEY}` and `${dir:PATH:FILE}` as Kafka's config
@@ -75,7 +87,9 @@ fn secret_at(word: &str) -> Option<usize> {
 /// A word of a command line as a report may have it.
 #[must_use]
 pub fn redacted(word: &str) -> String {
-    secret_at(word).map_or_else(|| word.to_owned(), |at| format!("{}[hidden]", &word[..at]))
+    // Unlike the user's own references, one to a moved secret means nothing outside this process.
+    let moved = word.find(&format!("${{env:{MOVED}"));
+    secret_at(word).or(moved).map_or_else(|| word.to_owned(), |at| format!("{}[hidden]", &word[..at]))
 }
 
 /// If the command line has secrets, starts this program again in this process, with them in its environment, which other

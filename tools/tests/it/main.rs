@@ -5,6 +5,7 @@ mod bench_cleanup;
 mod bench_existing;
 mod bench_faults;
 mod bench_groups;
+mod bench_inputs;
 mod bench_remote;
 mod bench_soak;
 mod bench_variants;

@@ -1,0 +1,175 @@
+//! The producer and consumer properties in `--command-config` and `-X`. They apply only with `--apply-properties`, because
+//! the file is usually shared with other clients. Notes name every property, but never show a value.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, ensure};
+
+use super::BenchArgs;
+use super::load_options::{GroupProtocolArg, LoadOptions};
+use super::properties::{self, Client};
+use super::resolve::settle;
+use crate::load::plan::{Acks, IDEMPOTENT_DEPTH_MAX};
+use crate::report::data::Origin;
+use crate::security::{displayed_name, secrets};
+
+/// Adds the properties to `workload` if they are to be applied. Returns notes for the user.
+pub(super) fn merge(args: &BenchArgs, workload: &mut LoadOptions) -> anyhow::Result<Vec<String>> {
+    let given = match args.security.other_properties() {
+        // A local run does not need the file, which may come from the environment.
+        Err(_) if args.brokers.is_empty() && !args.apply_properties => Vec::new(),
+        given => given?,
+    };
+    if args.apply_properties {
+        ensure!(
+            args.security.is_given(),
+            "--apply-properties requires --command-config FILE or -X NAME=VALUE"
+        );
+        let mut options = translate(&given)?;
+        drop_conflicts(&mut options, &args.knobs, workload);
+        workload.properties = Some(Box::new(options));
+    }
+    Ok(notes(&given, args, workload))
+}
+
+/// Whether `-X NAME=VALUE` belongs to the load rather than to the connection.
+pub(super) fn is_load_property(assignment: &str) -> bool {
+    assignment.split_once('=').is_some_and(|(name, _)| properties::find(name.trim()).is_some())
+}
+
+fn translate(given: &[(String, String)]) -> anyhow::Result<LoadOptions> {
+    let mut resolved = Vec::new();
+    for (name, value) in given.iter().filter(|(name, _)| properties::find(name).is_some()) {
+        resolved.push((name.clone(), secrets::resolve(value).with_context(|| name.clone())?));
+    }
+    let mut options = LoadOptions::default();
+    for client in [Client::Producer, Client::Consumer] {
+        properties::apply(&mut options, client, &resolved)?;
+    }
+    Ok(options)
+}
+
+/// Drops properties that contradict an option of a different name.
+fn drop_conflicts(options: &mut LoadOptions, flags: &LoadOptions, workload: &LoadOptions) {
+    let prevents_idempotence = |options: &LoadOptions| {
+        (
+            options.acks.is_some_and(|acks| acks.0 != Acks::All),
+            options.depth.is_some_and(|depth| depth > IDEMPOTENT_DEPTH_MAX),
+        )
+    };
+    if prevents_idempotence(flags) != (false, false) {
+        options.idempotence.take_if(|enabled| *enabled);
+    }
+    if flags.idempotence == Some(true) || flags.transactional.is_some() {
+        let (acks, depth) = prevents_idempotence(options);
+        options.acks.take_if(|_| acks);
+        options.depth.take_if(|_| depth);
+        options.idempotence.take_if(|enabled| !*enabled);
+    }
+    if workload.group_protocol == Some(GroupProtocolArg::Share) {
+        options.group_protocol = None;
+    }
+}
+
+fn notes(given: &[(String, String)], args: &BenchArgs, workload: &LoadOptions) -> Vec<String> {
+    let settings = settle(&args.knobs, workload, String::new()).settings;
+    let mut names: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for (name, _) in given {
+        let Some(property) = properties::find(name) else {
+            let outcome = "unused client properties (the load generator has no equivalent)";
+            names.entry(outcome).or_default().insert(displayed_name(name));
+            continue;
+        };
+        let setting = settings.iter().find(|setting| setting.name == format!("load.{}", property.option));
+        let outcome = match setting.map(|setting| setting.origin) {
+            Some(Origin::File) => "applied client properties",
+            Some(Origin::Flag) => "unused client properties (overridden by flags)",
+            _ if args.apply_properties => "unused client properties (not applicable to this load)",
+            _ => "unused client properties (add --apply-properties to use them)",
+        };
+        names.entry(outcome).or_default().insert(name);
+    }
+    names
+        .into_iter()
+        .map(|(outcome, names)| format!("{outcome}: {}", Vec::from_iter(names).join(", ")))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bench::{Bench, workload};
+    use crate::load::plan::Plan;
+
+    fn resolve(flags: &str, properties: &str, workload: &str) -> anyhow::Result<(Plan, String)> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, properties).unwrap();
+        let mut args = Bench::parse(format!("bench {flags}").split_whitespace()).unwrap().args;
+        args.security.command_config = Some(file.path().to_owned());
+        let mut workload = workload::parse(workload).unwrap();
+        let notes = merge(&args, &mut workload)?.join("\n");
+        let plan = settle(&args.knobs, &workload, String::new()).plan;
+        assert_eq!(plan.check(), Ok(()));
+        Ok((plan, notes))
+    }
+
+    #[test]
+    fn properties_are_only_named_by_default() {
+        let (plan, notes) = resolve("-X linger.ms=5", "acks=1\nclient.id=a\nretries=3", "").unwrap();
+        assert_eq!((plan.acks, plan.linger.as_millis()), (Acks::All, 0));
+        assert!(
+            notes.contains("use them): acks, linger.ms\n") && notes.ends_with("equivalent): retries"),
+            "{notes}"
+        );
+    }
+
+    #[test]
+    fn flags_override_properties_which_override_the_workload() {
+        let (plan, notes) = resolve(
+            "--apply-properties --acks 1 -X queue.buffering.max.ms=2.5 -X fetch.max.bytes=9000",
+            "acks=all\nenable.idempotence=true\nlinger.ms=50\nbatch.size=700\nfetch.max.bytes=5000\nmax.in.flight=2",
+            "batch-size = 100\nfetch-max-bytes = 4000",
+        )
+        .unwrap();
+        assert_eq!((plan.acks, plan.idempotence, plan.linger.as_micros()), (Acks::Leader, false, 2_500));
+        assert_eq!((plan.batch_bytes, plan.fetch_bytes, plan.depth), (700, 9_000, 2));
+        assert!(plan.pace.is_open(), "unlike --depth, a property does not select a closed loop");
+        assert!(
+            notes.contains("by flags): acks") && notes.contains("this load): enable.idempotence"),
+            "{notes}"
+        );
+        assert!(resolve("--apply-properties --transactional", "acks=1", "").unwrap().0.idempotence);
+    }
+
+    #[test]
+    fn consumer_properties_apply_to_their_kind_of_group() {
+        let properties = "group.protocol=consumer\nauto.commit.interval.ms=70\nmax.poll.records=9";
+        let (plan, notes) = resolve("--apply-properties", properties, "").unwrap();
+        assert_eq!(plan.membership.unwrap().commit_interval.as_millis(), 70);
+        assert!(notes.ends_with("this load): max.poll.records"), "{notes}");
+        let (plan, _) = resolve("--apply-properties", properties, "group-protocol = 'share'").unwrap();
+        assert!(plan.membership.is_none() && plan.queue.unwrap().max_poll_records == 9);
+    }
+
+    #[test]
+    fn notes_and_errors_show_no_values() {
+        let (_, notes) = resolve("", "basic.auth.user.info=me:s3cret\nMIIs3cret+Q==", "").unwrap();
+        assert!(notes.ends_with(": [hidden], basic.auth.user.info"), "{notes}");
+        let error = resolve("--apply-properties", "acks=1\\\nsasl.password=s3cret", "").unwrap_err();
+        assert_eq!(format!("{error:#}"), "invalid value of acks: expected all, 1 or 0");
+    }
+
+    #[test]
+    fn the_buffer_size_and_either_timeout_alone_are_applied() {
+        for (properties, expected) in [
+            ("buffer.memory=65536\ndelivery.timeout.ms=5000", (65_536, 5, 5)),
+            ("queue.buffering.max.kbytes=64\nrequest.timeout.ms=1200000", (65_536, 1_200, 1_200)),
+        ] {
+            let limits = resolve("--apply-properties", properties, "").unwrap().0.limits;
+            assert_eq!(
+                (limits.buffer_bytes, limits.request_timeout.as_secs(), limits.delivery_timeout.as_secs()),
+                expected
+            );
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! How `ringlog bench` uses client properties, secrets and SSH logins.
+
+use std::fs;
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::brokers::{Broker, ports};
+use crate::place::directory;
+
+fn bench(dir: &Path, flags: &str) -> (Broker, Command) {
+    let [port] = ports();
+    let broker = Broker::start_with(dir, 1, port, &[]);
+    broker.until_said("ready BROKERS", 1);
+    let line = format!(
+        "bench -b 127.0.0.1:{port} --unpinned --rate 100 --warmup 0 --duration 300ms --out run {flags}"
+    );
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    command.current_dir(dir).args(line.split(' '));
+    (broker, command)
+}
+
+#[test]
+fn the_report_has_applied_properties_but_no_secrets_or_internal_references() {
+    let dir = directory();
+    let flags =
+        "--json --command-config /dev/stdin --apply-properties -X linger.ms=7 -X user=me -X pass=s3cret";
+    let (_broker, mut command) = bench(dir.path(), flags);
+    // If the connection did not see this protocol, the user name would imply SASL.
+    let (reader, mut writer) = std::io::pipe().unwrap();
+    writer.write_all(b"security.protocol=PLAINTEXT\nacks=1\n").unwrap();
+    drop(writer);
+    let output = command.stdin(reader).output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let report: Value = serde_json::from_slice(&output.stdout).expect(&stderr);
+    assert!(stderr.contains("applied client properties: acks, linger.ms"), "{stderr}");
+    let setting = json!({"name": "load.acks", "value": "1", "origin": "file"});
+    assert!(report["settings"].as_array().unwrap().contains(&setting));
+    let repeat = report["command_line"].as_str().unwrap();
+    assert!(repeat.contains("--linger 7ms") && repeat.contains("'pass=[hidden]'"), "{repeat}");
+    let all = format!("{stderr}{report}{}", fs::read_to_string(dir.path().join("run/index.html")).unwrap());
+    assert!(!all.contains("s3cret") && !all.contains("HIDDEN_ARGUMENT"));
+}
+
+#[test]
+fn all_hosts_are_tried_with_fewer_pending_logins_than_a_jump_host_allows() {
+    let dir = directory();
+    let ssh = dir.path().join("ssh");
+    fs::write(&ssh, "#!/bin/sh\necho 1 >>logins; sleep 0.5; echo -1 >>logins; exit 255\n").unwrap();
+    fs::set_permissions(&ssh, fs::Permissions::from_mode(0o755)).unwrap();
+    let (_broker, mut command) =
+        bench(dir.path(), &format!("--producers 16 --hosts {}", ["127.0.0.1"; 16].join(",")));
+    let output = command.env("PATH", format!("{}:/usr/bin:/bin", dir.path().display())).output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(
+        (output.status.code(), stderr.matches("SSH session ended").count()),
+        (Some(4), 16),
+        "{stderr}"
+    );
+    let mut pending = 0;
+    for change in fs::read_to_string(dir.path().join("logins")).unwrap().lines() {
+        pending += change.parse::<i32>().unwrap();
+        assert!(pending < 10, "{pending} pending logins");
+    }
+}
