@@ -64,6 +64,27 @@ fn main() -> anyhow::Result<()> {
     std::fs::write(versus.join("versus.json"), serde_json::to_string_pretty(&document)?)?;
     std::fs::write(versus.join("index.html"), page::versus(&document, &versus))?;
     println!("versus  {}", versus.join("index.html").display());
+    write_index(&dir)
+}
+
+/// Lists a report of each kind, and an unreadable one whose name needs escaping.
+fn write_index(dir: &Path) -> anyhow::Result<()> {
+    let runs = dir.canonicalize()?.join("runs");
+    let (broken, pairs) = (runs.join("50% <full> #2"), runs.join("pairs"));
+    [&broken, &pairs].into_iter().try_for_each(std::fs::create_dir_all)?;
+    std::fs::write(broken.join("report.json"), "{")?;
+    for (from, up, names) in [
+        (&runs, "..", &["curve", "distributed", "disturbed", "versus"][..]),
+        (&pairs, "../..", &["a", "b", "comparison.json"][..]),
+    ] {
+        for name in names.iter().filter(|name| !from.join(name).exists()) {
+            std::os::unix::fs::symlink(Path::new(up).join(name), from.join(name))?;
+        }
+    }
+    let index = report::index::RunIndex::read(&runs)?;
+    std::fs::write(runs.join("index.json"), serde_json::to_string_pretty(&index)?)?;
+    std::fs::write(runs.join("index.html"), page::index(&index, &runs))?;
+    println!("index   {}", runs.join("index.html").display());
     Ok(())
 }
 

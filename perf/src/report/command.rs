@@ -6,6 +6,7 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 
 use super::compare_command::{self, COMPARE_HELP, CompareArgs, TREND_HELP, TrendArgs};
+use super::index::{self, command::IndexArgs};
 use crate::bench::merge::{self, MergeArgs};
 use crate::compare;
 use crate::compare::runs::{self, RunSet};
@@ -29,6 +30,8 @@ enum ReportCommand {
     /// Plot saved runs over time and mark regressions
     #[command(after_help = TREND_HELP)]
     Trend(TrendArgs),
+    /// Write one page that lists, filters and links all reports below a directory
+    Index(IndexArgs),
     /// Merge the results of workers into one report
     Merge(MergeArgs),
     /// Calculate and save this machine's noise floor from ten or more identical runs
@@ -63,6 +66,7 @@ pub fn run(args: &ReportArgs) -> anyhow::Result<u8> {
     match &args.command {
         ReportCommand::Compare(args) => compare_command::run_compare(args),
         ReportCommand::Trend(args) => compare_command::run_trend(args),
+        ReportCommand::Index(args) => index::command::run(args).map(|()| 0),
         ReportCommand::Merge(args) => merge::run(args),
         ReportCommand::Noise(args) => run_noise(args).map(|()| 0),
         ReportCommand::Page(args) => run_page(&args.dir).map(|()| 0),

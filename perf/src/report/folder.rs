@@ -121,7 +121,7 @@ pub(crate) fn claim(dir: &Path, name: &str) -> io::Result<PathBuf> {
 }
 
 /// `None` if the file is missing or empty. A shell redirection of `--json` creates an empty one before the run starts.
-fn has_signature(path: &Path, signature: &str) -> Option<bool> {
+pub(super) fn has_signature(path: &Path, signature: &str) -> Option<bool> {
     let mut start = Vec::new();
     File::open(path).ok()?.take(SIGNATURE_WITHIN_BYTES).read_to_end(&mut start).ok()?;
     (!start.is_empty()).then(|| String::from_utf8_lossy(&start).contains(signature))

@@ -27,6 +27,7 @@ pub mod generator;
 pub mod groups;
 pub mod hlog;
 pub mod identity;
+pub mod index;
 pub mod json;
 pub mod live;
 pub mod machine;

@@ -94,7 +94,8 @@ impl RunHistory {
     }
 }
 
-fn read_report(path: &Path) -> anyhow::Result<RunReport> {
+/// Reads a `report.json` without its time series.
+pub(crate) fn read_report(path: &Path) -> anyhow::Result<RunReport> {
     let report: RunReport = serde_json::from_str(&crate::text::read(path, REPORT_BYTES_MAX)?)
         .with_context(|| format!("{} is not a Ringlog report", path.display()))?;
     ensure!(

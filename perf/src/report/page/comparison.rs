@@ -61,7 +61,7 @@ pub(super) fn page(document: &ComparisonDocument, a: &RunSet, b: &RunSet, here: 
     )
 }
 
-fn badge(finding: Finding) -> (&'static str, &'static str) {
+pub(in crate::report) fn badge(finding: Finding) -> (&'static str, &'static str) {
     match finding {
         Finding::Faster => ("good", "FASTER"),
         Finding::Slower => ("bad", "SLOWER"),

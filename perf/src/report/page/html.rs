@@ -39,15 +39,15 @@ pub(super) fn address(here: &Path, file: &Path) -> String {
     let (here, file) = (whole(here), whole(file));
     let shared = here.components().zip(file.components()).take_while(|(a, b)| a == b).count();
     let up = here.components().skip(shared).map(|_| "..".to_string());
-    let down = file.components().skip(shared).map(|part| encoded(&part.as_os_str().to_string_lossy()));
+    let down = file.components().skip(shared).map(|part| encoded(part.as_os_str().as_encoded_bytes()));
     up.chain(down).collect::<Vec<_>>().join("/")
 }
 
 /// A name as a part of an address.
-fn encoded(name: &str) -> String {
+fn encoded(name: &[u8]) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
-    name.bytes()
-        .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+    name.iter()
+        .map(|&byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
         .collect()
 }
 

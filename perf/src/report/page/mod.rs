@@ -1,10 +1,11 @@
-//! Self-contained HTML reports that need no network access or JavaScript.
+//! Self-contained HTML reports that need no network access. Only the run index uses JavaScript.
 //!
 //! | File | Purpose |
 //! |---|---|
 //! | `run` | The page for a single run |
 //! | `comparison` | The page for an A/B comparison |
 //! | `overlay`, `trend`, their `_chart` files, `listing` | The pages for any number of runs and for `report trend` |
+//! | `index` | The page for `report index` |
 //! | `versus`, `versus_row` | The page for `bench versus` |
 //! | `load_curve` | The page for `bench search` and `bench curve` |
 //! | `capacity`, `rate_histograms`, `budget` | The page that compares searches and curves |
@@ -43,6 +44,7 @@ mod groups;
 mod header;
 mod heatmap;
 mod html;
+mod index;
 mod listing;
 mod load_curve;
 mod marks;
@@ -77,6 +79,9 @@ use crate::report::Run;
 use crate::report::curve::CurveDocument;
 
 pub use capacity::page as capacity;
+pub(super) use comparison::badge as comparison_badge;
+pub(crate) use index::INDEX_SIGNATURE;
+pub use index::page as index;
 pub use overlay::page as overlay;
 pub use shell::PAGE_BYTES_MAX;
 pub use trend::page as trend;

@@ -1,0 +1,173 @@
+//! One row of the index: the summary of a report of any kind.
+
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use crate::compare::verdict::ComparisonDocument;
+use crate::report::curve::{CurveDocument, CurveKind, RateStatus};
+use crate::report::json::RunReport;
+use crate::report::{identity, page, units};
+use crate::versus::document::{GoalVerdict, VersusReport};
+
+/// The command that wrote a report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReportKind {
+    /// `bench`.
+    #[default]
+    Run,
+    /// `bench curve`.
+    Curve,
+    /// `bench search`.
+    Search,
+    /// `bench compare`.
+    Comparison,
+    /// `bench versus`.
+    Versus,
+}
+
+impl ReportKind {
+    /// As printed.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Run => "run",
+            Self::Curve => "curve",
+            Self::Search => "search",
+            Self::Comparison => "comparison",
+            Self::Versus => "versus",
+        }
+    }
+}
+
+/// One part of a report's result.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Badge {
+    /// `good`, `plain`, `warn` or `bad`.
+    pub class: &'static str,
+    /// As printed.
+    pub label: &'static str,
+}
+
+/// The summary of one report.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct IndexEntry {
+    /// The report's directory, relative to the indexed one.
+    pub path: String,
+    /// The report's page, or its JSON document if it has none.
+    #[serde(skip)]
+    pub link: PathBuf,
+    /// The command that wrote it.
+    pub kind: ReportKind,
+    /// Whether it is a run inside a report of another kind.
+    pub nested: bool,
+    /// If false, `detail` has the reason.
+    pub readable: bool,
+    /// Its result; never empty.
+    pub badges: Vec<Badge>,
+    /// When it started.
+    pub started_unix_ms: Option<u64>,
+    /// The workload's name.
+    pub workload: String,
+    /// A short description of the load.
+    pub detail: String,
+    /// The brokers under test.
+    pub target: String,
+    /// The achieved rate. The figures of a curve or search are those of its highest sustainable rate.
+    pub records_per_s: Option<f64>,
+    /// The achieved throughput.
+    pub mb_per_s: Option<f64>,
+    /// The p99 of the produce response time.
+    pub produce_p99_us: Option<f64>,
+    /// The p99 of end-to-end latency.
+    pub end_to_end_p99_us: Option<f64>,
+}
+
+impl IndexEntry {
+    fn new(kind: ReportKind, badges: impl IntoIterator<Item = (&'static str, &'static str)>) -> IndexEntry {
+        let badges = badges.into_iter().map(|(class, label)| Badge { class, label }).collect();
+        IndexEntry { kind, badges, readable: true, ..IndexEntry::default() }
+    }
+
+    pub(super) fn unreadable(kind: ReportKind, detail: String) -> IndexEntry {
+        IndexEntry { readable: false, detail, ..IndexEntry::new(kind, [("bad", "UNREADABLE")]) }
+    }
+
+    pub(super) fn of_run(report: &RunReport) -> IndexEntry {
+        let badges = report.badges().into_iter().map(|(severity, label)| (severity.class(), label));
+        // The fetch modes produce nothing during the measurement.
+        let rates = report
+            .throughput_read
+            .filter(|_| report.produce.response_us.is_none() && report.throughput.records == 0)
+            .unwrap_or(report.throughput);
+        IndexEntry {
+            started_unix_ms: Some(report.started_unix_ms),
+            workload: identity::title(&report.workload, &report.broker),
+            detail: format!("{} records · {}", units::bytes(report.load.record_bytes), report.load.layout()),
+            target: identity::target(&report.broker),
+            records_per_s: Some(rates.records_per_s),
+            mb_per_s: Some(rates.mb_per_s),
+            produce_p99_us: report.produce.response_us.and_then(|us| us.p99),
+            end_to_end_p99_us: report.end_to_end_us.and_then(|us| us.p99),
+            ..IndexEntry::new(ReportKind::Run, badges)
+        }
+    }
+
+    /// A rate is a measurement rather than a verdict, so its badge is neutral.
+    pub(super) fn of_curve(curve: &CurveDocument) -> IndexEntry {
+        let best = curve.highest_sustainable();
+        let result = match curve.status() {
+            _ if curve.data_check_failed() => ("bad", "DATA CHECK FAILED"),
+            RateStatus::Passed => ("plain", "RATE FOUND"),
+            RateStatus::Failed => ("bad", "NO RATE FOUND"),
+            RateStatus::NotAssessed => ("warn", "NO VERDICT"),
+        };
+        let kind = if curve.kind == CurveKind::Search { ReportKind::Search } else { ReportKind::Curve };
+        let limit = curve.limit.as_ref().map(|limit| format!(" · {}", limit.label)).unwrap_or_default();
+        IndexEntry {
+            started_unix_ms: Some(curve.started_unix_ms),
+            workload: identity::title(&curve.workload, &curve.broker),
+            detail: units::counted(curve.points.len() as u64, "rate") + &limit,
+            target: identity::target(&curve.broker),
+            records_per_s: best.map(|point| point.achieved_records_per_s),
+            mb_per_s: best.map(|point| point.mb_per_s),
+            produce_p99_us: best.and_then(|point| point.response_us?.p99),
+            end_to_end_p99_us: best.and_then(|point| point.end_to_end_us?.p99),
+            ..IndexEntry::new(kind, [result].into_iter().chain(curve.partial.then_some(("warn", "PARTIAL"))))
+        }
+    }
+
+    pub(super) fn of_comparison(comparison: &ComparisonDocument) -> IndexEntry {
+        let (a, b) = (&comparison.a, &comparison.b);
+        IndexEntry {
+            workload: comparison.workload.clone(),
+            detail: format!("{} against {}", b.name(), a.name()),
+            target: if a.broker == b.broker {
+                a.broker.clone()
+            } else {
+                format!("{} and {}", a.broker, b.broker)
+            },
+            ..IndexEntry::new(ReportKind::Comparison, [page::comparison_badge(comparison.finding)])
+        }
+    }
+
+    pub(super) fn of_versus(versus: &VersusReport) -> IndexEntry {
+        let goals = || versus.rows.iter().flat_map(|row| &row.goals);
+        let count = |verdict| goals().filter(|goal| goal.verdict == verdict && !goal.in_doubt).count();
+        let (reached, all) = (count(GoalVerdict::Reached), goals().count());
+        let badge = if count(GoalVerdict::Missed) > 0 {
+            ("bad", "GOAL MISSED")
+        } else if reached == all && all > 0 && versus.rows.iter().all(|row| row.not_measured.is_none()) {
+            ("good", "GOALS REACHED")
+        } else {
+            ("warn", "NO VERDICT")
+        };
+        IndexEntry {
+            started_unix_ms: Some(versus.started_unix_ms),
+            workload: units::counted(versus.rows.len() as u64, "workload"),
+            detail: format!("{reached} of {all} goals reached"),
+            target: versus.names().join(" and "),
+            ..IndexEntry::new(ReportKind::Versus, [badge])
+        }
+    }
+}
