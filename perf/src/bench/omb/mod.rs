@@ -19,12 +19,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use engine::record::Codec;
 use serde::Deserialize;
 
 use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::quantity::{Bytes, DurationArg, Fraction, SettingArg, SizeRange};
+use super::topic_profile::TopicProfileArg;
 use crate::load::plan::{Arrivals, KeySpread, Mode, StartAt, TransactionSize};
 use crate::load::stamp::STAMP_BYTES;
 use crate::text;
@@ -66,7 +67,9 @@ pub struct Omb {
 struct Workload {
     name: Option<String>,
     topics: u32,
+    #[serde(default)]
     partitions_per_topic: u32,
+    partitions_per_topic_list: Option<Vec<u32>>,
     #[serde(default)]
     key_distributor: KeyDistributor,
     message_size: Option<u64>,
@@ -78,7 +81,9 @@ struct Workload {
     randomized_payload_pool_size: Option<usize>,
     payload_file: Option<PathBuf>,
     subscriptions_per_topic: u32,
+    #[serde(default)]
     producers_per_topic: u32,
+    producers_per_topic_list: Option<Vec<u32>>,
     consumer_per_subscription: u32,
     producer_rate: Option<f64>,
     producer_rate_list: Option<Vec<Vec<u32>>>,
@@ -91,16 +96,46 @@ struct Workload {
 }
 
 impl Workload {
+    fn check_counts(&self) -> anyhow::Result<()> {
+        ensure!(self.topics > 0, "topics must be at least 1");
+        for (key, count, list) in [
+            ("partitionsPerTopic", self.partitions_per_topic, &self.partitions_per_topic_list),
+            ("producersPerTopic", self.producers_per_topic, &self.producers_per_topic_list),
+        ] {
+            match list {
+                Some(list) => {
+                    ensure!(list.len() == self.topics as usize, "{key}List needs one entry per topic")
+                }
+                None => ensure!(count > 0, "{key} is missing or 0"),
+            }
+        }
+        Ok(())
+    }
+
+    /// Empty unless the topics differ. All of OMB's producers send at the same rate.
+    fn topic_profiles(&self) -> Vec<TopicProfileArg> {
+        let (partitions, producers) =
+            (self.partitions_per_topic_list.as_ref(), self.producers_per_topic_list.as_ref());
+        let profile = |topic: usize| TopicProfileArg {
+            partitions: partitions.map(|list| list[topic] as usize),
+            producers: producers.map(|list| list[topic] as usize),
+            weight: producers.map(|list| f64::from(list[topic])),
+            ..TopicProfileArg::default()
+        };
+        (0..partitions.or(producers).map_or(0, Vec::len)).map(profile).collect()
+    }
+
     fn size_distribution(&self) -> Option<&BTreeMap<String, u32>> {
         self.message_size_distribution.as_ref().filter(|weights| !weights.is_empty())
     }
 }
 
 /// The accepted keys of a workload file, including those that do not affect the load.
-const WORKLOAD_KEYS: [&str; 23] = [
+const WORKLOAD_KEYS: [&str; 25] = [
     "name",
     "topics",
     "partitionsPerTopic",
+    "partitionsPerTopicList",
     "keyDistributor",
     "messageSize",
     "messageSizeDistribution",
@@ -110,6 +145,7 @@ const WORKLOAD_KEYS: [&str; 23] = [
     "payloadFile",
     "subscriptionsPerTopic",
     "producersPerTopic",
+    "producersPerTopicList",
     "consumerPerSubscription",
     "producerRate",
     "producerRateList",
@@ -203,9 +239,7 @@ impl Omb {
     }
 
     fn take_workload(&mut self, w: &Workload, path: &Path) -> anyhow::Result<()> {
-        if w.producers_per_topic == 0 || w.topics == 0 || w.partitions_per_topic == 0 {
-            bail!("a workload needs at least one topic, partition and producer");
-        }
+        w.check_counts()?;
         let minutes = |n: u64| Some(DurationArg(Duration::from_secs(n.saturating_mul(60))));
         let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
         let all = |n: u32| (n as usize).saturating_mul(w.topics as usize);
@@ -216,8 +250,9 @@ impl Omb {
             mode: Some(if reads { Mode::Both } else { Mode::Produce }),
             topics: Some(w.topics as usize),
             group_per_topic: (w.topics > 1).then_some(true),
-            partitions: Some(w.partitions_per_topic as usize),
-            producers: Some(all(w.producers_per_topic)),
+            topic_profile: w.topic_profiles(),
+            partitions: Some(w.partitions_per_topic.max(1) as usize),
+            producers: Some(all(w.producers_per_topic.max(1))),
             consumers: reads.then(|| all(w.consumer_per_subscription)),
             groups: reads.then_some(groups),
             arrivals: Some(Arrivals::Fixed),

@@ -152,6 +152,7 @@ fn errors_name_the_key_and_where_it_is_wrong() {
         ("name: a\ntopix: 1", "topix", "line 2"),
         ("# testDurationMinutes", "testDurationMinutes", "is missing"),
         ("producerRateList: [[0, 5], [1, 2, 3]]", "producerRateList: ", "[1, 2, 3]"),
+        ("partitionsPerTopicList: [1, 2]", "partitionsPerTopicList", "one entry per topic"),
         ("producerRateList: []", "producerRateList: ", "1 to 100"),
         ("messageSizeDistribution: {9-1: 1}", "messageSizeDistribution: ", "9-1"),
         ("messageSizeDistribution: {1-9: 0}", "messageSizeDistribution: ", "weight above 0"),
@@ -181,4 +182,15 @@ fn a_rate_list_ramps_between_its_entries() {
     assert_eq!(relative[10..], [(195.0, 2), (200.0, 1_415)]);
     let daily = stages("[[4, 0, 0], [4, 30, 100]]");
     assert_eq!((daily[0], daily[19], daily.len()), ((5.0, 3), (5.0, 141), 20));
+}
+
+#[test]
+fn topics_may_differ_in_partitions_and_producers() {
+    let omb = workload("topics: 2\npartitionsPerTopicList: [1, 4]\nproducersPerTopicList: [3, 1]").unwrap();
+    let profiles = plan(&omb).profiles.unwrap();
+    let [a, b] = profiles.topics() else { panic!("expected two topics") };
+    assert_eq!(
+        (a.partitions, b.partitions, a.producers, b.producers, a.weight / b.weight),
+        (1, 4, 3, 1, 3.0)
+    );
 }
