@@ -1,6 +1,7 @@
 //! Tests of the benchmark commands that make or compare many runs. They run in real time and need two cores, so they
 //! must be selected by name: `cargo test --workspace --test lab`.
 
+mod calibration;
 mod capacity;
 mod commands;
 mod compare;
