@@ -27,7 +27,9 @@ def run(binary: str, place: str, flags: list[str], timeout_s: float, cpus: str =
     """The report of a complete run. Anything else, including a failed data check, raises an error."""
     with rig.scratch(place) as out:
         command = ["taskset", "--cpu-list", cpus, binary, "bench", *flags, "--json", "--out", out, "--data", place]
-        command += ["--idempotence=false", "--report-interval", "0s"]
+        command += ["--report-interval", "0s"]
+        if "--idempotence" not in flags:
+            command.append("--idempotence=false")
         with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as load:
             try:
                 output, errors = load.communicate(timeout=timeout_s)
