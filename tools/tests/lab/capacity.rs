@@ -40,6 +40,10 @@ fn slow_consumers_and_violated_slos_are_not_sustainable_and_curves_can_be_compar
     assert!(slo["points"][0]["other_end_to_end_us"]["p75"].is_f64(), "{json}");
     assert!(dir.path().join("page.html").is_file());
     assert!(run("report compare queue").1.contains("Highest sustainable rate"));
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (code, _) =
+        run(&format!("bench -b {} --broker-pid {} --out pids", listener.local_addr().unwrap(), u32::MAX));
+    assert_eq!(code, 2, "a missing process would count as using no CPU");
     assert_eq!(run("report compare queue/01").0, 2);
     assert_eq!(run("report compare queue missing/curve.json").0, 2);
 }

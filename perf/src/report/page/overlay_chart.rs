@@ -181,7 +181,7 @@ fn chart(sources: &[Source], operation: Operation, curves: &[(usize, &Distributi
 }
 
 /// A label in the right margin, joined to the end of its curve.
-pub(super) fn end_label(html: &str, end: (f64, f64), y: f64) -> String {
+fn end_label(html: &str, end: (f64, f64), y: f64) -> String {
     let (from_x, from_y, y) = (place(end.0), place(end.1), place(y));
     format!(
         r#"<path class="leader side" d="M{from_x} {from_y}H{RIGHT}L{} {y}"/><text class="name own" x="{}" y="{y}" dy=".34em">{html}</text>"#,

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use super::axis::{Scale, Tick, linear_ticks, log_range, log_ticks};
 use super::frame::{self, Band, LEFT, RIGHT};
 use super::html::{escaped, place};
-use super::overlay_chart::{classes, elided, end_label};
+use super::overlay_chart::{classes, elided};
 use crate::report::curve::{CurveDocument, CurvePoint, PointLatency, RateStatus, rate_text};
 use crate::report::units;
 
@@ -14,7 +14,7 @@ pub(super) const STYLE: &str = concat!("<style>\n", include_str!("rates.css"), "
 
 /// Explains the markers.
 const MARKERS: &str = "◉ highest sustainable rate &ensp; ● passed &ensp; ✕ failed &ensp; ○ not assessed";
-/// Rates that span a larger factor get a logarithmic axis.
+/// Values that span a larger factor get a logarithmic axis.
 const LINEAR_SPAN_MAX: f64 = 30.0;
 /// Keeps the axes finite for any saved file.
 const AXIS_RANGE: (f64, f64) = (1e-3, 1e15);
@@ -142,7 +142,7 @@ impl RateChart<'_> {
             lines.iter().map(|(_, end)| end.1),
         );
         let labels_fit = labels.first().is_some_and(|y| *y >= band.top / 2.0);
-        for ((line, end), label_y) in lines.into_iter().zip(labels) {
+        for ((line, _), label_y) in lines.into_iter().zip(labels) {
             let _ = write!(out, "<g class=\"{}\">", classes(line.index));
             let places: Vec<_> = line.points.iter().map(position).collect();
             let sustained = line.points.iter().rposition(|(point, _)| point.held).unwrap_or(0);
@@ -152,7 +152,10 @@ impl RateChart<'_> {
                 }
             }
             if labels_fit {
-                out += &end_label(&escaped(&elided(&line.name, END_LABEL_MAX)), end, label_y);
+                // A leader line would suggest that the figure stays flat at rates that were not tested.
+                let (x, y, name) =
+                    (RIGHT + 14.0, place(label_y), escaped(&elided(&line.name, END_LABEL_MAX)));
+                let _ = write!(out, r#"<text class="name own" x="{x}" y="{y}" dy=".34em">{name}</text>"#);
             }
             for (&(point, value), &at) in line.points.iter().zip(&places) {
                 self.marker(&mut out, line, (point, value), at, band, zoom);
@@ -172,7 +175,8 @@ impl RateChart<'_> {
             self.points().map(|(_, value)| value).chain(limits).map(|value| self.metric.on_axis(value)),
         );
         let is_latency = matches!(self.metric, RateMetric::Latency(_));
-        let (scale, ticks) = axis((low, high), is_latency, 5, band.upwards());
+        let logarithmic = is_latency || is_wide(low, high);
+        let (scale, ticks) = axis((low, high), logarithmic, 5, band.upwards());
         frame::value_axis(
             out,
             band,
@@ -187,7 +191,7 @@ impl RateChart<'_> {
     fn rate_axis(&self, out: &mut String, band: Band, zoom: f64) -> Scale {
         let (low, high) =
             extent(self.points().map(|(point, _)| point.records_per_s.clamp(AXIS_RANGE.0, AXIS_RANGE.1)));
-        let logarithmic = high / low > LINEAR_SPAN_MAX;
+        let logarithmic = is_wide(low, high);
         let (scale, ticks) = axis((low, high), logarithmic, if zoom > 1.0 { 6 } else { 10 }, (LEFT, RIGHT));
         for tick in ticks {
             let x = place(scale.at(tick.value));
@@ -267,6 +271,11 @@ impl RateChart<'_> {
 
 fn extent(values: impl Iterator<Item = f64>) -> (f64, f64) {
     values.fold((f64::MAX, 0.0), |(low, high), value| (low.min(value), high.max(value)))
+}
+
+/// Whether values need a logarithmic axis, which cannot start below 1.
+fn is_wide(low: f64, high: f64) -> bool {
+    low >= 1.0 && high / low > LINEAR_SPAN_MAX
 }
 
 fn axis((low, high): (f64, f64), logarithmic: bool, steps: u32, places: (f64, f64)) -> (Scale, Vec<Tick>) {
