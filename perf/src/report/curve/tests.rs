@@ -85,6 +85,14 @@ fn a_failure_that_the_client_may_have_caused_is_not_assessed() {
 }
 
 #[test]
+fn clearing_a_backlog_from_the_warm_up_does_not_fail_a_rate() {
+    let cleared = |report: &mut RunReport| {
+        (report.validity.achieved_share, report.validity.reasons) = (1.02, vec!["102 %".into()])
+    };
+    assert_eq!(factor(500.0, cleared), None);
+}
+
+#[test]
 fn partial_invalid_and_corrupt_runs_never_pass() {
     assert_eq!(factor(500.0, |report| report.partial = true), Some(Incomplete));
     assert_eq!(factor(500.0, |report| report.validity.reasons = vec!["unverified".into()]), Some(Incomplete));
