@@ -14,7 +14,7 @@ use hdrhistogram::serialization::Deserializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
 use perf::report::data::{BrokerFacts, Interval, LatencySet, Origin, Setting, Verdict, latency_histogram};
 use perf::report::json::{Check, RunReport};
-use perf::report::{self, Run, page, sample, sample_distributed, summary};
+use perf::report::{Run, page, sample_distributed, summary};
 use serde_json::Value;
 
 static SAMPLE: LazyLock<Run> = LazyLock::new(|| sample_distributed::run(7));

@@ -80,7 +80,7 @@ fn objection(
             (Generator, format!("{text}, but the load generator was saturated"))
         }
         // Late sends do not make consumers fall behind.
-        Rate | Latency | Slo if validity::is_late(late) => (
+        Rate | Latency | Slo if validity::generator_was_late(report) => (
             Generator,
             format!("{text}, but the load generator was late for {} of sends", units::percent(late)),
         ),

@@ -80,6 +80,7 @@ fn a_failure_that_the_client_may_have_caused_is_not_assessed() {
         [500.0, 1_500.0, 2_500.0].map(|rate| factor(rate, late)),
         [None, Some(Consumers), Some(Generator)]
     );
+    assert_eq!(factor(20_000.0, late), Some(Rate), "late sends cannot explain this shortfall");
     assert_eq!(factor(1_500.0, |report| report.generator.bottleneck = true), Some(Generator));
     assert_eq!(factor(2_500.0, |report| report.validity.steal_share = Some(0.5)), Some(Host));
 }

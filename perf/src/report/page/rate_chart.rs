@@ -13,7 +13,8 @@ use crate::report::units;
 pub(super) const STYLE: &str = concat!("<style>\n", include_str!("rates.css"), "</style>\n");
 
 /// Explains the markers.
-const MARKERS: &str = "◉ highest sustainable rate &ensp; ● passed &ensp; ✕ failed &ensp; ○ not assessed";
+const MARKERS: &str =
+    "◉ highest sustainable rate &ensp; ●&nbsp;passed &ensp; ✕&nbsp;failed &ensp; ○&nbsp;not&nbsp;assessed";
 /// Values that span a larger factor get a logarithmic axis.
 const LINEAR_SPAN_MAX: f64 = 30.0;
 /// Keeps the axes finite for any saved file.
