@@ -85,9 +85,14 @@ impl Diagnosis<'_> {
         EvidenceWindow { end_s: self.interval.end_s + drain_s, ..self.interval }
     }
 
+    /// The earliest time for which that record can have been scheduled.
+    fn wait_start_s(&self) -> f64 {
+        (self.interval.start_s - self.response_s).max(self.load.start_s)
+    }
+
     /// Each broker's activity while that record can have been waiting.
     fn during_wait(&self) -> impl Iterator<Item = (i32, BrokerActivity)> {
-        let window = EvidenceWindow { start_s: self.interval.start_s - self.response_s, ..self.completion() };
+        let window = EvidenceWindow { start_s: self.wait_start_s(), ..self.completion() };
         self.brokers.iter().map(move |broker| (broker.id(), broker.activity(window)))
     }
 
@@ -210,7 +215,7 @@ impl Diagnosis<'_> {
         if let Some(finding) = strongest(stalled).filter(|_| !self.is_client_delay()) {
             return Finding { cause, ..finding };
         }
-        let start_s = (self.interval.start_s - self.response_s).max(self.load.start_s);
+        let start_s = self.wait_start_s();
         let gaps = self.brokers.iter().filter_map(|broker| {
             Some((broker.id(), broker.gap(EvidenceWindow { start_s, ..self.interval })?))
         });

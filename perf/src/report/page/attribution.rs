@@ -13,7 +13,7 @@ pub(super) fn worst_intervals(document: &RunReport) -> String {
         let AttributedInterval { peak, cause, broker, evidence } = interval;
         let key = format!("attribution.intervals.{index}.response_max_us");
         format!(
-            "<td class=\"op flat\">{}<small>at {}</small></td><td><strong>{}</strong>{}<br>{}</td>",
+            "<td class=\"op flat peak\">{}<small>at {}</small></td><td><strong>{}</strong>{}<br>{}</td>",
             figure(&key, peak.response_max_us, &peak.response()),
             peak.period(),
             cause.name(),
