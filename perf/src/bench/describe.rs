@@ -186,7 +186,7 @@ pub(super) fn as_typed() -> String {
 }
 
 /// Quotes a value for a POSIX shell.
-pub(crate) fn quoted(value: &str) -> String {
+pub fn quoted(value: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_.,:/=%+".contains(c);
     if !value.is_empty() && value.chars().all(plain) {
         value.to_string()

@@ -112,6 +112,7 @@ use crate::default_dirs;
 use crate::security::SecurityArgs;
 use crate::versus::{self, VersusArgs};
 
+pub use describe::quoted as shell_quoted;
 pub use faults::ScheduledCommand;
 pub use run::{run, run_default};
 pub(crate) use run_floors::generator_ceiling;

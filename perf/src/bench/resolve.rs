@@ -137,7 +137,6 @@ pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> Resolve
     p.maybe("tls", |k| &k.tls);
     let mut plan = base_plan(&mut p, topic);
     plan.idempotence = idempotence(&mut p, &plan, nodes);
-    plan.limits = producer_limits(&mut p, &plan);
     if !plan.existing_topic {
         plan.topic_configs = topic_configs(&mut p);
         plan.partitions = p.pick("partitions", |k| &k.partitions, || 6);
@@ -145,6 +144,7 @@ pub fn settle(flags: &LoadOptions, file: &LoadOptions, topic: String) -> Resolve
         plan.replication = p.pick("replication-factor", |k| &k.replication_factor, || replicas);
     }
     topic_profile::apply(&topic_profiles(&mut p), &mut plan);
+    plan.limits = producer_limits(&mut p, &plan);
     (plan.pace, plan.stages) = pace(&mut p, plan.record_bytes_mean(), plan.duration);
     let threads = p.maybe("threads", |k| &k.threads);
     if let Some(ThreadsArg::Count(count)) = threads {

@@ -9,6 +9,7 @@
 //! | Modules | Purpose |
 //! |---|---|
 //! | `certs`, `init`, `placement`, `recover`, `status` | Subcommands of `ringlog cluster` |
+//! | `capture` | `ringlog bench capture` |
 //! | `elect`, `settings` | `ringlog partition elect` and `ringlog serve --list-settings` |
 //! | `connect`, `cluster` | Connection options, broker connections and cluster metadata |
 //! | `offsets`, `quorum`, `reassign`, `replica_lag`, `time_lag` | Requests that several commands share |
@@ -18,7 +19,9 @@
 //! Doc comments on clap items are the `--help` text and the source of `docs/reference/commands.md`.
 
 pub mod acl;
+pub mod bench;
 pub mod broker;
+mod capture;
 mod certs;
 pub mod clock;
 mod cluster;
@@ -65,7 +68,7 @@ use std::sync::atomic::AtomicBool;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use engine::config::topic as topic_settings;
-use perf::bench::{self, Bench, BrokerSettingChecks};
+use perf::bench::BrokerSettingChecks;
 use perf::report::command::{self as report, ReportArgs};
 use perf::security::{self, secrets};
 use signal_hook::consts::SIGPIPE;
@@ -130,7 +133,7 @@ pub enum Command {
     /// Run a broker
     Serve(serve::ServeArgs),
     /// Benchmark Ringlog or any Kafka-compatible broker, verify every record, and write a report
-    Bench(Box<Bench>),
+    Bench(Box<bench::BenchCommandLine>),
     /// Compare saved benchmark runs, measure run-to-run noise, and regenerate reports
     Report(ReportArgs),
     /// Check cluster health, add and remove brokers, and rebalance replicas
@@ -257,9 +260,9 @@ pub fn main() -> ExitCode {
 
 fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
     match command {
-        None => bench::run_default().map(ExitCode::from),
+        None => perf::bench::run_default().map(ExitCode::from),
         Some(Command::Serve(args)) => serve::run(&args).map(|()| ExitCode::SUCCESS),
-        Some(Command::Bench(bench)) => bench::answer(&bench, SETTINGS).map(ExitCode::from),
+        Some(Command::Bench(line)) => bench::run(&line, SETTINGS).map(ExitCode::from),
         Some(Command::Report(args)) => report::run(&args).map(ExitCode::from),
         Some(Command::Cluster(args)) => broker::run_cluster(&args).map(ExitCode::from),
         Some(Command::Broker(args)) => broker::run_broker(&args).map(|()| ExitCode::SUCCESS),

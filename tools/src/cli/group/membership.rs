@@ -12,27 +12,27 @@ use wire::{
 use crate::cli::cluster::{Cluster, refused, until_ready};
 
 /// The type of a share group.
-pub(super) const SHARE: &str = "share";
+pub(in crate::cli) const SHARE: &str = "share";
 
 /// A group as its coordinator describes it.
-pub(super) struct Membership {
+pub(in crate::cli) struct Membership {
     /// `classic`, `consumer`, `share` or `streams`.
-    pub(super) kind: &'static str,
+    pub(in crate::cli) kind: &'static str,
     /// Kafka's name of the state, such as `Stable`.
     pub(super) state: String,
     pub(super) assignor: String,
-    pub(super) members: Vec<Member>,
+    pub(in crate::cli) members: Vec<Member>,
 }
 
 /// A member and its assignment.
 #[derive(Default)]
-pub(super) struct Member {
+pub(in crate::cli) struct Member {
     pub(super) id: String,
     pub(super) instance: Option<String>,
     pub(super) client_id: String,
     pub(super) host: String,
     /// In a streams group, the input partitions of the active tasks.
-    pub(super) parts: AssignedPartitions,
+    pub(in crate::cli) parts: AssignedPartitions,
     pub(super) tasks: Option<StreamsTasks>,
 }
 
@@ -58,7 +58,7 @@ const DESCRIBERS: [(ApiKey, Describer); 4] = [
 ];
 
 /// Describes a group of any type. Returns `None` if it does not exist.
-pub(super) fn fetch(
+pub(in crate::cli) fn fetch(
     cluster: &mut Cluster,
     coordinator: i32,
     group: &str,

@@ -12,7 +12,7 @@
 //! A reset requires `--execute` and an empty group. A deletion requires confirmation or `--yes`.
 
 mod describe;
-mod membership;
+pub(super) mod membership;
 mod offsets_file;
 mod reset;
 mod selector;
@@ -84,7 +84,7 @@ const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
 /// A state of a group, in Kafka's words.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct GroupStateFilter(&'static str);
+pub(super) struct GroupStateFilter(&'static str);
 
 /// Every state that a broker may tell: of classic groups, of KIP-848's, of streams groups.
 const STATES: [&str; 8] = [
@@ -176,14 +176,14 @@ fn resolve(cluster: &mut Cluster, groups: &Groups) -> anyhow::Result<Vec<String>
 }
 
 /// A group in the list.
-struct GroupListing {
-    name: String,
+pub(super) struct GroupListing {
+    pub(super) name: String,
     /// Empty from brokers before Kafka 2.6.
-    state: String,
+    pub(super) state: String,
     /// One of [`TYPES`]; empty from brokers before Kafka 4.0.
     kind: String,
     protocol_type: String,
-    coordinator: i32,
+    pub(super) coordinator: i32,
 }
 
 impl GroupListing {
@@ -192,27 +192,36 @@ impl GroupListing {
     }
 }
 
-/// Every broker lists the groups that it coordinates.
+/// The groups that one broker coordinates.
+pub(super) fn list_on(
+    cluster: &mut Cluster,
+    node: i32,
+    states: &[GroupStateFilter],
+) -> Result<Vec<GroupListing>, ClientError> {
+    let (code, groups) = until_ready(|| {
+        let states_filter = states.iter().map(|state| state.0).collect();
+        let request = list_groups::Request { states_filter, ..list_groups::Request::default() };
+        let answer: list_groups::Response<'_> = cluster.node(node)?.call(&request)?;
+        let one = |g: list_groups::ListedGroup<'_>| GroupListing {
+            name: g.group_id.into_owned(),
+            state: g.group_state.into_owned(),
+            kind: g.group_type.into_owned(),
+            protocol_type: g.protocol_type.into_owned(),
+            coordinator: node,
+        };
+        Ok((answer.error_code, answer.groups.into_iter().map(one).collect::<Vec<_>>()))
+    })?;
+    if code.is_err() {
+        return Err(refused(format!("list the groups of broker {node}"), code, None));
+    }
+    Ok(groups)
+}
+
+/// The groups of all brokers, sorted by name.
 fn list(cluster: &mut Cluster, states: &[GroupStateFilter]) -> anyhow::Result<Vec<GroupListing>> {
     let mut found = Vec::new();
     for node in cluster.nodes() {
-        let (code, groups) = until_ready(|| {
-            let states_filter = states.iter().map(|state| state.0).collect();
-            let request = list_groups::Request { states_filter, ..list_groups::Request::default() };
-            let answer: list_groups::Response<'_> = cluster.node(node)?.call(&request)?;
-            let one = |g: list_groups::ListedGroup<'_>| GroupListing {
-                name: g.group_id.into_owned(),
-                state: g.group_state.into_owned(),
-                kind: g.group_type.into_owned(),
-                protocol_type: g.protocol_type.into_owned(),
-                coordinator: node,
-            };
-            Ok((answer.error_code, answer.groups.into_iter().map(one).collect::<Vec<_>>()))
-        })?;
-        if code.is_err() {
-            return Err(refused(format!("list the groups of broker {node}"), code, None).into());
-        }
-        found.extend(groups);
+        found.extend(list_on(cluster, node, states)?);
     }
     // Brokers before Kafka 2.6 list all of them, without their state.
     found.retain(|g| states.is_empty() || g.state.is_empty() || states.iter().any(|s| s.0 == g.state));

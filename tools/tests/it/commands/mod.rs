@@ -1,6 +1,7 @@
 //! The commands of every day, as a user types them, against a broker of our own.
 
 mod access;
+mod capture;
 mod clock;
 mod cluster;
 mod config;

@@ -1,0 +1,142 @@
+//! Lists how a replay differs from the captured load.
+
+use perf::load::plan::PARTITIONS_MAX;
+use perf::load::stamp::STAMP_BYTES;
+use perf::report::units::{counted, percent, significant};
+
+use super::activity::{Notes, Observation};
+use super::model::{ASSUMED_RECORD_BYTES, TOPICS_MAX, TopicModel, Workload};
+use super::sample::PRODUCERS_MAX;
+
+/// Smaller deviations are not reported.
+const TOLERANCE: f64 = 0.05;
+
+/// With fewer batches, their mean size is often off by more than 10 %.
+const BATCHES_MIN: u64 = 30;
+
+/// One line per approximation, beginning with those that are specific to this capture.
+pub(super) fn list(seen: &Observation, workload: &Workload<'_>) -> Vec<String> {
+    let mut notes = Notes::default();
+    for topic in &workload.topics {
+        for statement in of_topic(topic, seen, workload) {
+            notes.add(statement, topic.name);
+        }
+    }
+    let omitted_rate: f64 = workload.omitted.iter().map(|topic| topic.rates.records).sum();
+    let omitted = format!(
+        "A workload holds {TOPICS_MAX} topics and {PARTITIONS_MAX} partitions, so topics with {} of the records were left out",
+        percent(omitted_rate / (omitted_rate + workload.total.records))
+    );
+    workload.omitted.iter().for_each(|topic| notes.add(&omitted, topic.name));
+    let mut lines = [seen.problems.lines(), notes.lines()].concat();
+    lines.extend(transactions(workload));
+    lines.extend([consumers(seen, workload), rate(seen)]);
+    lines.extend(
+        [
+            "Values are synthetic. Batches keep their captured sizes at any rate, and latency excludes linger time.",
+            "Topic settings, acks and idempotence are not captured; the replay uses the defaults.",
+            "Brokers hide topics and groups on which you lack the Describe permission.",
+        ]
+        .map(str::to_owned),
+    );
+    lines
+}
+
+fn of_topic(topic: &TopicModel<'_>, seen: &Observation, workload: &Workload<'_>) -> Vec<String> {
+    let (source, sample) = (topic.source, &topic.source.sample);
+    let mut found = Vec::new();
+    let mut note = |applies: bool, statement: &str| found.extend(applies.then(|| statement.to_owned()));
+    note(
+        source.partitions.len() < source.partition_count,
+        "Partitions whose end offset was never available count as idle",
+    );
+    note(
+        source
+            .partitions
+            .values()
+            .any(|partition| partition.observed_s() < seen.seconds * (1.0 - TOLERANCE) - 0.5),
+        "Some partitions were visible for only part of the capture, and their rates are from that part",
+    );
+    note(topic.is_idle(), "Idle topics are created but get no load");
+    note(
+        source.replicas != workload.replicas,
+        &format!("The replication factor becomes {}, that of the busiest topic", workload.replicas),
+    );
+    note(
+        !topic.is_idle() && sample.batches_read == 0,
+        &format!(
+            "No records were sampled, so uncompressed records of {ASSUMED_RECORD_BYTES} bytes are assumed"
+        ),
+    );
+    if sample.batches_read == 0 {
+        return found;
+    }
+    note(
+        sample.batches_read < BATCHES_MIN,
+        &format!("Sizes come from fewer than {BATCHES_MIN} batches (raise --duration or --max-bytes)"),
+    );
+    note(sample.has_keys_or_headers, "Keys and headers are replayed as part of the value");
+    note(
+        sample.padding_bytes > TOLERANCE * sample.record_bytes,
+        &format!("Records below {STAMP_BYTES} bytes are padded, which raises the byte rate"),
+    );
+    note(
+        sample.codec().1 < 1.0 - TOLERANCE,
+        "Mixed compression is replayed with one codec at the overall ratio",
+    );
+    note(
+        sample.anonymous_batches > 0.0,
+        "The number of producers without idempotence is estimated from the batch rate",
+    );
+    note(
+        topic.profile.producers == PRODUCERS_MAX,
+        &format!("Producers are limited to {PRODUCERS_MAX} per topic"),
+    );
+    let (replayed, wanted) = (topic.replayed_ratio, topic.rates.compression_ratio());
+    note(
+        (replayed / wanted - 1.0).abs() > TOLERANCE,
+        &format!(
+            "The compression ratio will be about {} instead of {}",
+            significant(replayed),
+            significant(wanted)
+        ),
+    );
+    found
+}
+
+fn transactions(workload: &Workload<'_>) -> Option<String> {
+    let fraction = workload.total.transactional_records / workload.total.records;
+    let replay = match workload.transaction_ms {
+        Some(ms) => {
+            format!("In the replay, all producers commit every {ms} ms (an estimate) and never abort")
+        }
+        None => "The replay uses no transactions".to_owned(),
+    };
+    (fraction > 0.0).then(|| format!("{} of the records were transactional. {replay}.", percent(fraction)))
+}
+
+fn consumers(seen: &Observation, workload: &Workload<'_>) -> String {
+    let Some(consumers) = &workload.consumers else {
+        return "No group was seen reading the active topics, so the replay only produces; add consumers with --mode both."
+            .to_owned();
+    };
+    format!(
+        "{} read the average byte {} times. The replay reads all topics with {} of {}.",
+        counted(seen.groups.len() as u64, "group"),
+        significant(consumers.fan_out),
+        counted(consumers.groups as u64, &format!("{} group", consumers.protocol)),
+        counted(consumers.members as u64, "member"),
+    )
+}
+
+fn rate(seen: &Observation) -> String {
+    let peak = seen.peak_rate / seen.topics.values().flat_map(|topic| topic.rates()).sum::<f64>();
+    if peak > 1.0 + TOLERANCE {
+        format!(
+            "The replay has a steady rate. The source's busiest interval had {} times that rate.",
+            significant(peak)
+        )
+    } else {
+        "The replay has a steady rate, without the source's short bursts.".to_owned()
+    }
+}

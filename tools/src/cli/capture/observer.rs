@@ -1,0 +1,284 @@
+//! Polls the end offsets of the selected topics and fetches samples of their new records.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use perf::exit::PreconditionError;
+use perf::load::client::ClientError;
+use wire::{ErrorCode, List, describe_configs, fetch, list_offsets};
+
+use super::activity::{Observation, SampleRange};
+use super::groups;
+use super::sample::{Codecs, batches};
+use crate::cli::cluster::{Cluster, TopicInfo, by_leader};
+use crate::cli::names::hint;
+use crate::cli::pattern::Pattern;
+
+/// Polls per capture, as far as the bounds on their interval allow.
+const POLLS: u32 = 20;
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Well below the ten minutes after which brokers close idle connections.
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// The time for sampling after the last poll.
+const FINAL_SAMPLING: Duration = Duration::from_secs(5);
+const STOP_CHECK: Duration = Duration::from_millis(50);
+
+/// A topic's allowance is split into fetches of at least this size, so that most hold several batches.
+const SPLIT_BYTES: u64 = 128 << 10;
+const FETCHES_PER_TOPIC_MAX: u64 = 16;
+/// Kafka's default `batch.size`.
+const FETCH_BYTES_MIN: u64 = 16 << 10;
+const FETCH_BYTES_MAX: u64 = 4 << 20;
+
+/// `--topic` and `--exclude`.
+pub(super) struct TopicFilter<'a> {
+    pub(super) include: &'a [Pattern],
+    pub(super) exclude: &'a [Pattern],
+}
+
+impl TopicFilter<'_> {
+    fn takes(&self, name: &str) -> bool {
+        let any = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.takes(name));
+        !any(self.exclude)
+            && if self.include.is_empty() { !name.starts_with("__") } else { any(self.include) }
+    }
+}
+
+/// A running capture. After the start, failures become notes, so that one broker or topic cannot end it.
+pub(super) struct Observer<'a> {
+    cluster: Cluster,
+    filter: TopicFilter<'a>,
+    /// The selected topics in the latest metadata.
+    metadata: Vec<TopicInfo>,
+    /// Brokers that are skipped until the next poll.
+    failed: BTreeSet<i32>,
+    started: Instant,
+    bytes_max: u64,
+    /// A broker returns the first batch whatever its size, so a fetch needs this much of the limit to be left.
+    largest_batch: u64,
+    codecs: Codecs,
+    seen: Observation,
+}
+
+impl<'a> Observer<'a> {
+    /// Selects the topics and reads their first end offsets.
+    pub(super) fn start(
+        mut cluster: Cluster,
+        filter: TopicFilter<'a>,
+        bytes_max: u64,
+    ) -> anyhow::Result<Self> {
+        const HIDDEN: &str = "brokers list only topics on which you have the Describe permission";
+        let mut metadata = cluster.topics(None)?;
+        if let Some(pattern) =
+            filter.include.iter().find(|p| !metadata.iter().any(|topic| p.takes(&topic.name)))
+        {
+            let text = pattern.text();
+            bail!(PreconditionError::new(format!("no topic matches {text}{}; {HIDDEN}", hint(text))));
+        }
+        metadata.retain(|topic| filter.takes(&topic.name));
+        if metadata.is_empty() {
+            bail!(PreconditionError::new(format!("there are no topics to capture; {HIDDEN}")));
+        }
+        cluster.skip_unreachable()?;
+        let mut observer = Observer {
+            cluster,
+            filter,
+            metadata,
+            failed: BTreeSet::new(),
+            started: Instant::now(),
+            bytes_max,
+            largest_batch: 1,
+            codecs: Codecs::default(),
+            seen: Observation::default(),
+        };
+        observer.poll();
+        Ok(observer)
+    }
+
+    pub(super) fn topic_count(&self) -> usize {
+        self.metadata.len()
+    }
+
+    /// Watches until `duration` has passed or `stop` is set.
+    pub(super) fn watch(mut self, duration: Duration, stop: &AtomicBool) -> Observation {
+        let interval = (duration / POLLS).clamp(INTERVAL_MIN, INTERVAL_MAX);
+        let (mut due, end) = (Instant::now() + interval, Instant::now() + duration);
+        loop {
+            while Instant::now() < due && !stop.load(Ordering::Relaxed) {
+                std::thread::sleep(STOP_CHECK.min(due.saturating_duration_since(Instant::now())));
+            }
+            let is_last = Instant::now() >= end || stop.load(Ordering::Relaxed);
+            let rate = self.poll();
+            if is_last {
+                break;
+            }
+            self.seen.peak_rate = self.seen.peak_rate.max(rate);
+            due = end.min(Instant::now() + interval);
+            // The limit is spent evenly, so that the samples cover the whole capture.
+            let allowed = self.bytes_max as f64 * (self.seen.seconds / duration.as_secs_f64()).min(1.0);
+            self.sample(allowed as u64, || Instant::now() >= due || stop.load(Ordering::Relaxed));
+        }
+        let deadline = Instant::now() + FINAL_SAMPLING;
+        self.sample(self.bytes_max, || Instant::now() >= deadline);
+        if let Err(error) = self.find_compacted() {
+            self.seen.problems.add("The cleanup policies are unknown", error.to_string());
+        }
+        groups::find(&mut self.cluster, &self.failed, &mut self.seen);
+        self.seen
+    }
+
+    /// Refreshes the metadata and all end offsets. Returns the offsets per second since the previous poll.
+    fn poll(&mut self) -> f64 {
+        self.failed.clear();
+        match self.cluster.topics(None) {
+            Ok(all) => {
+                self.metadata = all.into_iter().filter(|topic| self.filter.takes(&topic.name)).collect()
+            }
+            Err(error) => self.seen.problems.add("The metadata was not always available", error.to_string()),
+        }
+        for info in &self.metadata {
+            let Some(first) = info.partitions.first() else { continue };
+            let topic = self.seen.topics.entry(info.name.clone()).or_default();
+            (topic.partition_count, topic.replicas) = (info.partitions.len(), first.replicas.len());
+        }
+        let all: Vec<_> = self.metadata.iter().flat_map(TopicInfo::places).collect();
+        let mut rate = 0.0;
+        for (leader, partitions) in by_leader::<()>(&self.metadata, &all, &mut HashMap::new()) {
+            let ends = match self.cluster.offsets(&self.metadata, &partitions, list_offsets::LATEST) {
+                Ok(ends) => ends,
+                Err(error) => {
+                    self.fail(leader, &error);
+                    continue;
+                }
+            };
+            let at_s = self.started.elapsed().as_secs_f64();
+            for partition in &partitions {
+                if let (Some(end @ 0..), Some(topic)) =
+                    (ends.known(partition), self.seen.topics.get_mut(&partition.0))
+                {
+                    rate += topic.observe(partition.1, end, at_s);
+                }
+            }
+        }
+        self.seen.seconds = self.started.elapsed().as_secs_f64();
+        rate
+    }
+
+    fn fail(&mut self, broker: i32, error: &ClientError) {
+        self.cluster.forget(broker);
+        self.failed.insert(broker);
+        self.seen.problems.add(format!("Some requests to broker {broker} failed"), error.to_string());
+    }
+
+    /// Samples topics with new records until `allowed` bytes have been read in total. Topics that have been sampled
+    /// least go first. Half of the bytes are shared equally and half by traffic.
+    fn sample(&mut self, allowed: u64, is_late: impl Fn() -> bool) {
+        let pending = |(index, info): (usize, &TopicInfo)| {
+            let topic =
+                self.seen.topics.get(&info.name).filter(|topic| !topic.is_denied && topic.pending() > 0.0)?;
+            Some((topic.times_sampled, topic.pending(), index))
+        };
+        let mut queue: Vec<_> = self.metadata.iter().enumerate().filter_map(pending).collect();
+        queue.sort_by(|a, b| a.0.cmp(&b.0).then(b.1.total_cmp(&a.1)));
+        let total: f64 = queue.iter().map(|(_, pending, _)| pending).sum();
+        let available = allowed.saturating_sub(self.seen.bytes_read) as f64;
+        for &(_, pending, index) in &queue {
+            if self.seen.bytes_read >= allowed || is_late() {
+                return;
+            }
+            let bytes = (available * f64::midpoint(pending / total, 1.0 / queue.len() as f64)) as u64;
+            self.sample_topic(&self.metadata[index].clone(), bytes);
+        }
+    }
+
+    fn sample_topic(&mut self, info: &TopicInfo, bytes: u64) {
+        let Some(topic) = self.seen.topics.get_mut(&info.name) else { return };
+        let ranges = topic.take_ranges((bytes / SPLIT_BYTES).clamp(1, FETCHES_PER_TOPIC_MAX) as usize);
+        for range in &ranges {
+            let left = self.bytes_max.saturating_sub(self.seen.bytes_read);
+            if left < self.largest_batch || self.seen.topics[&info.name].is_denied {
+                return;
+            }
+            let bytes = (bytes / ranges.len() as u64).clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX).min(left);
+            let leader =
+                info.partitions.get(range.partition as usize).map_or(-1, |partition| partition.leader);
+            if leader >= 0
+                && !self.failed.contains(&leader)
+                && let Err(error) = self.fetch(info, leader, range, bytes as i32)
+            {
+                self.fail(leader, &error);
+            }
+        }
+    }
+
+    /// Fetches without a session and with `read_uncommitted`, because aborted records are load too.
+    fn fetch(
+        &mut self,
+        info: &TopicInfo,
+        leader: i32,
+        range: &SampleRange,
+        max_bytes: i32,
+    ) -> Result<(), ClientError> {
+        let Observation { topics, bytes_read, problems, .. } = &mut self.seen;
+        let Some(topic) = topics.get_mut(&info.name) else { return Ok(()) };
+        let partitions = [fetch::Partition {
+            partition: range.partition,
+            fetch_offset: range.offsets.start,
+            partition_max_bytes: max_bytes,
+            ..fetch::Partition::default()
+        }];
+        let wanted =
+            [fetch::Topic { topic: &info.name, topic_id: info.id, partitions: List::of(&partitions) }];
+        let request = fetch::Request { max_bytes, topics: List::of(&wanted), ..fetch::Request::default() };
+        let response: fetch::Response<'_> = self.cluster.node(leader)?.call(&request)?;
+        for data in response.responses.iter().flat_map(|topic| topic.partitions) {
+            let bytes = data.records.as_bytes().unwrap_or_default();
+            *bytes_read += bytes.len() as u64;
+            self.largest_batch =
+                batches(bytes).map(|(_, batch)| batch.len() as u64).fold(self.largest_batch, u64::max);
+            if data.error_code == ErrorCode::TopicAuthorizationFailed {
+                topic.is_denied = true;
+                problems.add("The Read permission is missing", &info.name);
+            } else if data.error_code.is_err() {
+                problems.add(format!("Some fetches failed with {}", data.error_code.name()), &info.name);
+            } else if !topic.sample.add(bytes, range.offsets.end, range.represents, &mut self.codecs) {
+                problems
+                    .add("Batches that are corrupt, too large or in an old format were skipped", &info.name);
+            }
+        }
+        Ok(())
+    }
+
+    fn find_compacted(&mut self) -> Result<(), ClientError> {
+        const TOPIC_RESOURCE: i8 = 2;
+        const POLICY: &str = "cleanup.policy";
+        let resources = self.metadata.iter().map(|topic| describe_configs::Resource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: &topic.name,
+            configuration_keys: Some(vec![POLICY]),
+        });
+        let request = describe_configs::Request { resources: resources.collect(), ..Default::default() };
+        let response: describe_configs::Response<'_> = self.cluster.first().call(&request)?;
+        for result in response.results {
+            let policy = result
+                .configs
+                .into_iter()
+                .find(|config| config.name == POLICY)
+                .and_then(|config| config.value);
+            if result.error_code.is_err() {
+                let code = result.error_code.name();
+                self.seen
+                    .problems
+                    .add(format!("The cleanup policy is unknown ({code})"), result.resource_name);
+            } else if policy.is_some_and(|policy| policy.contains("compact")) {
+                self.seen
+                    .problems
+                    .add("Compacted topics are replayed without compaction", result.resource_name);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,206 @@
+//! Statistics of the batches fetched from one topic. They contain no record content.
+
+use std::collections::{HashMap, HashSet};
+
+use engine::record::{BatchHeader, Codec, Deflater, HEADER_BYTES, Inflater, MAGIC, Record, Records};
+use perf::load::stamp::STAMP_BYTES;
+
+use super::histogram::Histogram;
+
+/// The most that one batch may decompress to.
+const INFLATED_BYTES_MAX: usize = 64 << 20;
+
+/// The most producers per topic that are counted and replayed.
+pub(super) const PRODUCERS_MAX: usize = 100;
+
+/// Uncompressed batches are compressed with this codec to measure their compressibility.
+pub(super) const PROBE_CODEC: Codec = Codec::Zstd;
+
+const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
+
+/// Codec contexts that all topics share.
+#[derive(Default)]
+pub(super) struct Codecs {
+    inflater: Inflater,
+    deflater: Deflater,
+}
+
+/// The floating-point sums are weighted by the traffic that each fetch represents, so only their ratios are meaningful.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sample {
+    /// The unweighted number of data batches.
+    pub(super) batches_read: u64,
+    pub(super) largest_plain_batch: usize,
+    pub(super) record_sizes: Histogram,
+    pub(super) batch_records: Histogram,
+    pub(super) producer_ids: HashSet<i64>,
+    pub(super) has_keys_or_headers: bool,
+    pub(super) batches: f64,
+    /// Batches of producers without idempotence, which cannot be told apart.
+    pub(super) anonymous_batches: f64,
+    pub(super) records: f64,
+    pub(super) transactional_records: f64,
+    /// Keys, values and headers.
+    pub(super) record_bytes: f64,
+    /// What raising tiny records to the generator's minimum size adds.
+    pub(super) padding_bytes: f64,
+    /// Whole batches: as stored, decompressed, and with [`PROBE_CODEC`] where they had no codec.
+    pub(super) stored_bytes: f64,
+    pub(super) plain_bytes: f64,
+    pub(super) probed_bytes: f64,
+    /// The sum and the number of the intervals between a producer's transaction markers in one partition.
+    pub(super) marker_intervals_ms: f64,
+    pub(super) marker_intervals: f64,
+    plain_bytes_by_codec: [f64; CODECS.len()],
+    offsets: f64,
+    markers: f64,
+}
+
+/// The complete batches at the start of `bytes`. A broker may truncate the last one.
+pub(super) fn batches(mut bytes: &[u8]) -> impl Iterator<Item = (&BatchHeader, &[u8])> {
+    std::iter::from_fn(move || {
+        let header = BatchHeader::peek(bytes).filter(|header| header.magic() == MAGIC)?;
+        let (batch, rest) = bytes.split_at_checked(header.total_bytes()?)?;
+        bytes = rest;
+        Some((header, batch))
+    })
+}
+
+fn record_bytes(record: Record<'_>) -> usize {
+    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    // A header also has two length fields.
+    let headers: usize = record.headers.map(|header| 2 + header.key.len() + length(header.value)).sum();
+    length(record.key) + length(record.value) + headers
+}
+
+impl Sample {
+    /// Adds the batches below offset `end`, as representatives of `represents` offsets. Returns false if any data could
+    /// not be decoded.
+    pub(super) fn add(&mut self, bytes: &[u8], end: i64, represents: f64, codecs: &mut Codecs) -> bool {
+        let wanted = || batches(bytes).take_while(|(header, _)| header.base_offset().0 < end);
+        let offsets: f64 =
+            wanted().map(|(header, _)| f64::from(header.last_offset_delta().max(0)) + 1.0).sum();
+        if offsets == 0.0 {
+            return bytes.is_empty() || batches(bytes).next().is_some();
+        }
+        let weight = represents / offsets;
+        self.offsets += represents;
+        let mut last_markers = HashMap::new();
+        let mut decoded = true;
+        for (header, batch) in wanted() {
+            if header.attributes().is_control() {
+                self.markers += weight;
+                let time_ms = header.max_timestamp() as f64;
+                if let Some(last_ms) = last_markers.insert(header.producer_id(), time_ms) {
+                    self.marker_intervals_ms += time_ms - last_ms;
+                    self.marker_intervals += 1.0;
+                }
+            } else if header.record_count() > 0 {
+                decoded &= self.add_batch(header, batch, weight, codecs).is_some();
+            }
+        }
+        decoded
+    }
+
+    fn add_batch(
+        &mut self,
+        header: &BatchHeader,
+        batch: &[u8],
+        weight: f64,
+        codecs: &mut Codecs,
+    ) -> Option<()> {
+        let codec = header.attributes().codec()?;
+        let plain = codecs.inflater.payload(batch, INFLATED_BYTES_MAX).ok()?;
+        let sizes = Records::of(header, plain).map(|record| {
+            let record = record.ok()?;
+            self.has_keys_or_headers |= record.key.is_some() || record.headers.len() > 0;
+            Some(record_bytes(record))
+        });
+        let sizes: Vec<usize> = sizes.collect::<Option<_>>()?;
+        for &size in &sizes {
+            self.record_sizes.add(size.max(STAMP_BYTES), weight);
+            self.record_bytes += weight * size as f64;
+            self.padding_bytes += weight * STAMP_BYTES.saturating_sub(size) as f64;
+        }
+        self.batch_records.add(sizes.len(), weight);
+        self.batches_read += 1;
+        self.batches += weight;
+        self.records += weight * sizes.len() as f64;
+        if header.attributes().is_transactional() {
+            self.transactional_records += weight * sizes.len() as f64;
+        }
+        if header.producer_id() < 0 {
+            self.anonymous_batches += weight;
+        } else if self.producer_ids.len() < PRODUCERS_MAX {
+            self.producer_ids.insert(header.producer_id());
+        }
+        let probed_bytes = if codec == Codec::None {
+            let mut probe = Vec::new();
+            codecs.deflater.compress(PROBE_CODEC, plain, &mut probe);
+            HEADER_BYTES + probe.len()
+        } else {
+            batch.len()
+        };
+        let plain_bytes = HEADER_BYTES + plain.len();
+        self.largest_plain_batch = self.largest_plain_batch.max(plain_bytes);
+        self.probed_bytes += weight * probed_bytes as f64;
+        self.stored_bytes += weight * batch.len() as f64;
+        self.plain_bytes += weight * plain_bytes as f64;
+        self.plain_bytes_by_codec[CODECS.iter().position(|known| *known == codec)?] +=
+            weight * plain_bytes as f64;
+        Some(())
+    }
+
+    /// The fraction of offsets that are records rather than transaction markers.
+    pub(super) fn record_fraction(&self) -> f64 {
+        if self.batches_read == 0 { 1.0 } else { 1.0 - self.markers / self.offsets }
+    }
+
+    /// The codec to replay, and its fraction of the bytes. Any significant codec takes precedence over no compression,
+    /// because only a codec can reproduce the topic's overall ratio.
+    pub(super) fn codec(&self) -> (Codec, f64) {
+        const SIGNIFICANT: f64 = 0.02;
+        let fractions =
+            CODECS.into_iter().zip(self.plain_bytes_by_codec.map(|bytes| bytes / self.plain_bytes));
+        let compressed =
+            fractions.filter(|(codec, fraction)| *codec != Codec::None && *fraction > SIGNIFICANT);
+        compressed.max_by(|a, b| a.1.total_cmp(&b.1)).unwrap_or((Codec::None, 1.0))
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use engine::record::{Attributes, BatchBuilder};
+
+    use super::*;
+
+    pub(in crate::cli::capture) fn batch(codec: Codec, records: usize, value_bytes: usize) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(codec);
+        for _ in 0..records {
+            builder.push(1, Some(b"key"), Some(&vec![7; value_bytes]), &[]);
+        }
+        builder.finish()
+    }
+
+    #[test]
+    fn each_fetch_counts_for_the_traffic_that_it_represents() {
+        let (mut sample, codecs) = (Sample::default(), &mut Codecs::default());
+        assert!(sample.add(&batch(Codec::Lz4, 2, 97), 9, 900.0, codecs));
+        assert!(sample.add(&batch(Codec::None, 50, 997), 9, 100.0, codecs));
+        assert_eq!(sample.record_bytes / sample.records, 190.0);
+        assert_eq!(sample.codec().0, Codec::Lz4);
+    }
+
+    #[test]
+    fn markers_and_truncated_or_corrupt_batches_are_not_records() {
+        let (mut sample, codecs) = (Sample::default(), &mut Codecs::default());
+        let (mut data, mut marker) = (batch(Codec::Gzip, 3, 50), batch(Codec::None, 1, 6));
+        marker[21..23].copy_from_slice(&Attributes::CONTROL.to_be_bytes());
+        assert!(sample.add(&[&data, &marker, &data[..70]].concat(), 9, 4.0, codecs));
+        assert_eq!(sample.record_fraction(), 0.75);
+        data[HEADER_BYTES..].fill(0xFF);
+        assert!(!sample.add(&data, 9, 4.0, codecs));
+        assert!(!sample.add(&[1; 200], 9, 4.0, codecs));
+        assert_eq!(sample.batches_read, 1);
+    }
+}
