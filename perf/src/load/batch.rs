@@ -48,6 +48,11 @@ impl Batch {
         self.first_sequence + self.records
     }
 
+    /// When its wait began. A closed loop has no schedule.
+    pub(super) fn due_ns(&self) -> u64 {
+        self.planned.first().copied().unwrap_or(if self.was_sent() { self.sent_ns } else { self.ready_ns })
+    }
+
     pub(super) fn was_sent(&self) -> bool {
         self.sent_ns > 0
     }

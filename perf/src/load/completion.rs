@@ -28,14 +28,14 @@ pub(super) fn give_up(batch: Batch, producer: usize, run: &RunContext, now_ns: u
     if batch.was_sent() {
         time_request(&batch, now_ns, tally);
     }
-    let due_ns = batch.planned.first().copied().unwrap_or(batch.sent_ns);
+    let due_ns = batch.due_ns();
     tally.abandoned_wait_ns = tally.abandoned_wait_ns.max(now_ns.saturating_sub(due_ns));
     release(batch, run);
 }
 
 /// Records the response time of each scheduled record.
 fn time_records(batch: &Batch, run: &RunContext, now_ns: u64, tally: &mut RunCounters) {
-    let due_ns = batch.planned.first().copied().unwrap_or(batch.sent_ns);
+    let due_ns = batch.due_ns();
     if run.leaders.were_missed(batch.partition, due_ns) {
         tally.waited(batch.partition, now_ns.saturating_sub(due_ns));
     }

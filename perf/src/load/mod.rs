@@ -118,6 +118,7 @@ mod supervisor;
 mod timeline;
 pub mod topics;
 mod totals;
+mod traffic;
 mod transaction;
 mod usage;
 mod validate;

@@ -18,10 +18,16 @@ use super::plan::{Acks, Pace};
 use super::record_writer::{Append, RecordWriter};
 use super::run::{RunContext, RunCounters};
 use super::schedule::{Schedule, ScheduleSpec, Stage};
+use super::traffic::Traffic;
 use super::transaction::{NextRecord, Transactor};
 
 /// A send is late when it leaves this long after its batch was ready and the cluster could have taken it.
 pub const LATE_NS: u64 = 1_000_000;
+
+/// In a closed loop with topic profiles: the batches that may wait per partition, and how soon a producer that is ahead
+/// of its share checks again.
+const WEIGHTED_QUEUE_MAX: usize = 2;
+const SHARE_CHECK_NS: u64 = 1_000_000;
 
 /// Whether the generator delayed a batch that was ready at `due_ns` and that the cluster held up until `free_ns`. A delay
 /// of less than a tenth of the cluster's does not count, because the latency is then still the cluster's.
@@ -67,7 +73,7 @@ impl Producer {
         transactor: Option<Transactor>,
     ) -> Producer {
         let seed = run.plan.seed ^ (index as u64 + 1).wrapping_mul(0x5851_F42D_4C95_7F2D);
-        let partitions = run.plan.partitions_of(index, run.plan.producers);
+        let partitions = run.plan.producer_partitions(index);
         let first = partitions.start + index * partitions.len() / run.plan.producers;
         // A single broker cannot be favoured, so every batch goes to the next partition.
         let sticky_bytes = if run.leaders.are_several() { run.plan.batch_bytes } else { 0 };
@@ -113,7 +119,9 @@ impl Producer {
             self.way.discard_unsent(run, tally);
         }
         if let Pace::Open { records_per_s, arrivals } = run.pace {
-            let mine = |rate: f64| rate / run.plan.producers as f64;
+            let mine = |rate: f64| {
+                self.traffic().map_or(rate / run.plan.producers as f64, |traffic| rate * traffic.rate_share)
+            };
             let stage = |s: &Stage| Stage { records_per_s: mine(s.records_per_s), ..*s };
             let shape = ScheduleSpec {
                 records_per_s: mine(records_per_s),
@@ -218,7 +226,11 @@ impl Producer {
             if appended != Append::NoSpace
                 && let Some(schedule) = &mut self.schedule
             {
-                schedule.advance();
+                if self.writer.traffic.as_deref().is_some_and(Traffic::is_within_batch) {
+                    schedule.advance_within_batch();
+                } else {
+                    schedule.advance();
+                }
                 tally.planned(due_ns);
                 if now_ns >= end_ns && is_late(due_ns, self.way.resumed_ns(), now_ns) {
                     tally.records_missed += u64::from(tally.recorder.measures(due_ns));
@@ -274,7 +286,7 @@ impl Producer {
                     tally,
                     node,
                     batches,
-                    is_late(ready_ns, free_ns.max(due_ns), now_ns),
+                    run.pace.is_open() && is_late(ready_ns, free_ns.max(due_ns), now_ns),
                     now_ns,
                 )?;
             }
@@ -315,6 +327,9 @@ impl Producer {
         tally: &mut RunCounters,
         now_ns: u64,
     ) -> Result<(), LoadError> {
+        if self.traffic().is_some() {
+            return self.tick_weighted(run, tally, now_ns);
+        }
         for node in 0..run.leaders.nodes() {
             while self.way.free_since(run, node).is_some() {
                 let batches = self.fill_request(run, tally, node, now_ns);
@@ -348,20 +363,62 @@ impl Producer {
             {
                 continue;
             }
-            let mut batch = self.open_batch(run, tally, partition, now_ns, now_ns);
-            while !batch.is_closed && self.may_push() {
-                if run.plan.keys > 0 {
-                    self.writer.key = self.key_for(run, partition);
-                }
-                if self.writer.append(run, tally, &mut batch, now_ns) != Append::NoSpace {
-                    self.add_to_transaction();
-                }
-            }
+            let mut batch = self.full_batch(run, tally, partition, now_ns);
             self.seal(run, tally, &mut batch, now_ns);
             size.add(batch.encoded().bytes().len());
             batches.push(batch);
         }
         batches
+    }
+
+    /// A closed loop that keeps the weights of topics and partitions, so that its rate is the maximum of that mix.
+    fn tick_weighted(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        now_ns: u64,
+    ) -> Result<(), LoadError> {
+        while let Some(traffic) = self.traffic()
+            && self.way.buffer.queue_len(traffic.partition) < WEIGHTED_QUEUE_MAX
+            && self.way.buffer.has_space(run.plan.limits.buffer_bytes)
+            && tally.bytes_sent < run.bytes_max
+            && self.may_push()
+        {
+            if traffic.is_ahead() {
+                self.flush_due_ns = self.flush_due_ns.min(now_ns + SHARE_CHECK_NS);
+                break;
+            }
+            let partition = traffic.partition;
+            let batch = self.full_batch(run, tally, partition, now_ns);
+            self.way.queue(run, batch);
+            if let Some(node) = run.leaders.of(partition) {
+                self.drain(run, tally, node, SendRule::Ready { flush_ns: now_ns }, now_ns)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn traffic(&self) -> Option<&Traffic> {
+        self.writer.traffic.as_deref()
+    }
+
+    fn full_batch(
+        &mut self,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        partition: usize,
+        now_ns: u64,
+    ) -> Batch {
+        let mut batch = self.open_batch(run, tally, partition, now_ns, now_ns);
+        while !batch.is_closed && self.may_push() {
+            if run.plan.keys > 0 {
+                self.writer.key = self.key_for(run, partition);
+            }
+            if self.writer.append(run, tally, &mut batch, now_ns) != Append::NoSpace {
+                self.add_to_transaction();
+            }
+        }
+        batch
     }
 
     /// A random key that belongs to `partition`, or the partition's number if there are too few keys.
@@ -373,6 +430,9 @@ impl Producer {
 
     /// The partition for the next record.
     fn partition(&mut self, run: &RunContext) -> usize {
+        if let Some(traffic) = self.traffic().filter(|traffic| traffic.chooses_partitions()) {
+            return traffic.partition;
+        }
         if run.plan.keys > 0 {
             return self.partitions.start + (self.writer.key % self.partitions.len() as u64) as usize;
         }
@@ -434,7 +494,7 @@ impl Producer {
         batch.template_mut().seal(
             sender,
             tally.wall_ms,
-            run.plan.codec,
+            self.traffic().map_or(run.plan.codec, Traffic::codec),
             &mut run.buffers.compressor.borrow_mut(),
         );
     }

@@ -7,6 +7,7 @@ use super::random::Random;
 use super::run::{RunContext, RunCounters};
 use super::sizes;
 use super::stamp::Stamp;
+use super::traffic::Traffic;
 
 /// The result of appending a record to a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,19 +29,26 @@ pub(super) struct RecordWriter {
     pub(super) value_bytes: usize,
     /// Keys drawn so far.
     drawn: u64,
+    /// Set if the producer's topic has a profile.
+    pub(super) traffic: Option<Box<Traffic>>,
 }
 
 impl RecordWriter {
     pub(super) fn new(producer: usize, run: &RunContext, seed: u64) -> RecordWriter {
         // Producers that go through all keys in turn start at different ones.
         let drawn = producer as u64 * run.plan.keys / run.plan.producers as u64;
-        let mut writer = RecordWriter { producer, random: Random::new(seed), key: 0, value_bytes: 0, drawn };
+        let mut random = Random::new(seed);
+        let traffic = Traffic::new(producer, &run.plan, &run.traffic, &mut random).map(Box::new);
+        let mut writer = RecordWriter { producer, random, traffic, key: 0, value_bytes: 0, drawn };
         writer.draw(run);
         writer
     }
 
     fn draw(&mut self, run: &RunContext) {
-        self.value_bytes = sizes::draw(run.plan.sizes, &run.plan.size_weights, &mut self.random);
+        self.value_bytes = match &self.traffic {
+            Some(traffic) => traffic.draw_value_bytes(&mut self.random),
+            None => sizes::draw(run.plan.sizes, &run.plan.size_weights, &mut self.random),
+        };
         self.key = run.keys.draw(self.drawn, &mut self.random);
         self.drawn += 1;
     }
@@ -64,8 +72,10 @@ impl RecordWriter {
             sequence,
             planned_ns: run.stamp_ns(planned_ns),
         };
-        template.push(&stamp, key, self.value_bytes, &run.filler);
-        let has_space = template.fits(run.plan.sizes.min, key.is_some());
+        let filler = self.traffic.as_deref().and_then(Traffic::filler).unwrap_or(&run.filler);
+        template.push(&stamp, key, self.value_bytes, filler);
+        let is_last = self.traffic.as_deref_mut().is_some_and(Traffic::take_record);
+        let has_space = !is_last && template.fits(run.plan.sizes.min, key.is_some());
         batch.plain_bytes = template.plain_bytes();
         if matches!(run.pace, Pace::Open { .. }) {
             batch.planned.push(planned_ns);

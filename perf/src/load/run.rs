@@ -1,6 +1,7 @@
 //! What the producers and consumers of one thread share: the run's context and its counters.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use wire::{ApiKey, ErrorCode};
 
@@ -18,6 +19,7 @@ use super::recorder::{Commits, Recorder};
 use super::share::ShareStats;
 use super::topics::{Topics, TopicsView};
 use super::totals::{SetupTimes, ThreadUsage, Totals};
+use super::traffic::ThreadTraffic;
 
 /// Settings and metadata that clients read. Each thread has its own copy.
 #[derive(Debug)]
@@ -42,6 +44,7 @@ pub(super) struct RunContext {
     pub(super) leaders: Leaders,
     pub(super) filler: Filler,
     pub(super) keys: Keys,
+    pub(super) traffic: Rc<ThreadTraffic>,
     pub(super) buffers: Buffers,
 }
 
@@ -74,6 +77,7 @@ impl RunContext {
             leaders: Leaders::new(view)?,
             filler: Filler::new(plan),
             keys: Keys::new(plan.keys, plan.key_spread),
+            traffic: Rc::default(),
             buffers: Buffers::default(),
         })
     }

@@ -108,6 +108,8 @@ pub struct Schedule {
     moments: u64,
     /// Records of the present moment that were taken.
     taken: u32,
+    /// Overrides the time of the next record; see [`Schedule::advance_within_batch`].
+    held_ns: Option<u64>,
     random: Random,
 }
 
@@ -137,7 +139,8 @@ impl Schedule {
                 length_ns: lead_ns,
             },
         };
-        let mut schedule = Schedule { start_ns, shape, leg, next_stage: 0, at, moments: 0, taken: 0, random };
+        let mut schedule =
+            Schedule { start_ns, shape, leg, next_stage: 0, at, moments: 0, taken: 0, held_ns: None, random };
         schedule.walk();
         schedule
     }
@@ -170,11 +173,20 @@ impl Schedule {
     #[must_use]
     pub fn due_ns(&self) -> u64 {
         let ahead = self.leg.start_ns + (self.position() - self.leg.before) * self.leg.gap_ns;
-        self.start_ns + ahead as u64
+        self.held_ns.unwrap_or(self.start_ns.saturating_add(ahead as u64))
+    }
+
+    /// Like [`Schedule::advance`], but the following record is due at the same time. Later records keep their times,
+    /// so the rate does not depend on the lengths of batches.
+    pub(super) fn advance_within_batch(&mut self) {
+        let due_ns = self.due_ns();
+        self.advance();
+        self.held_ns = Some(due_ns);
     }
 
     /// Takes the next record: the following one becomes due.
     pub fn advance(&mut self) {
+        self.held_ns = None;
         self.taken += 1;
         if self.taken < self.shape.together {
             return;

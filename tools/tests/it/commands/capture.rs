@@ -149,9 +149,9 @@ fn a_replay_resembles_its_source_and_leaves_the_source_topics_alone() {
     assert_eq!(source["topics"][0]["groups"], 1, "{source}");
     let before = client.batches("orders", 0);
 
-    for (name, rate) in [("open", 6_000), ("closed", 0)] {
+    for (name, rate) in [("open", "3000 --arrivals fixed"), ("closed", "0 --rtt 20ms")] {
         let options = format!(
-            "bench --topic {name} --rate {rate} --rtt 20ms --warmup 0 --duration 5m --unpinned --json"
+            "bench --topic {name} --rate {rate} --relaxed --warmup 0 --duration 5m --unpinned --json"
         );
         let report = dir.path().join(name);
         let paths = vec!["--workload", file.to_str().unwrap(), "--out", report.to_str().unwrap()];
