@@ -2,6 +2,7 @@
 
 use super::data::{CheckVerdict, SloResult, Verdict};
 use super::json::RunReport;
+use super::units;
 
 /// The colour of a label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,10 +55,13 @@ impl RunReport {
             };
             let actual = match slo.value {
                 None => "not measured, or too few samples".to_string(),
-                Some(value) if self.partial => format!("{value} in a partial run"),
+                Some(us) if slo.key.contains("_us.") && !slo.key.ends_with(".count") => {
+                    units::with_unit(us, "us")
+                }
                 Some(value) => value.to_string(),
             };
-            format!("{result}: {} {} · actual: {actual}", slo.key, slo.limit)
+            let partial = if self.partial { " in a partial run" } else { "" };
+            format!("{result}: {} {} · actual: {actual}{partial}", slo.key, slo.limit)
         })
     }
 
