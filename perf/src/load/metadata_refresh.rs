@@ -55,19 +55,30 @@ impl MetadataRefresh {
             return Ok(());
         }
         self.next_round_ns = now_ns + ((now_ns - self.lost_ns) / 100).clamp(BACKOFF_MIN_NS, BACKOFF_MAX_NS);
-        run.leaders.unconfirmed().try_for_each(|node| self.ask(run, node, now_ns))?;
-        if self.pending.get(&self.turn).is_none_or(|began_ns| now_ns - began_ns >= HEDGE_NS) {
-            let mut turns = (1..=run.leaders.nodes()).map(|step| (self.turn + step) % run.leaders.nodes());
-            self.turn = turns.find(|node| !self.pending.contains_key(node)).unwrap_or(self.turn);
-            self.ask(run, self.turn, now_ns)?;
-        }
-        Ok(())
+        let round = self.begin_round(run.leaders.nodes(), run.leaders.unconfirmed(), now_ns);
+        round.into_iter().try_for_each(|node| self.ask(run, node))
     }
 
-    fn ask(&mut self, run: &RunContext, node: usize, now_ns: u64) -> io::Result<()> {
-        if self.pending.contains_key(&node) {
-            return Ok(());
+    /// Chooses the brokers to ask, and marks them as pending.
+    fn begin_round(
+        &mut self,
+        nodes: usize,
+        unconfirmed: impl Iterator<Item = usize>,
+        now_ns: u64,
+    ) -> Vec<usize> {
+        // The rotation moves first. A dead broker that is asked in every round would otherwise keep its turn.
+        if self.pending.get(&self.turn).is_none_or(|began_ns| now_ns - began_ns >= HEDGE_NS) {
+            let mut turns = (1..=nodes).map(|step| (self.turn + step) % nodes);
+            self.turn = turns.find(|node| !self.pending.contains_key(node)).unwrap_or(self.turn);
         }
+        let mut round: Vec<usize> =
+            unconfirmed.filter(|node| *node != self.turn).chain([self.turn]).collect();
+        round.retain(|node| !self.pending.contains_key(node));
+        self.pending.extend(round.iter().map(|node| (*node, now_ns)));
+        round
+    }
+
+    fn ask(&self, run: &RunContext, node: usize) -> io::Result<()> {
         let (sender, address) = (self.sender.clone(), run.leaders.address(node).to_owned());
         let (topics, access) = (run.topics.clone(), run.plan.access.clone());
         std::thread::Builder::new().name("leaders".to_string()).spawn(move || {
@@ -76,7 +87,6 @@ impl MetadataRefresh {
             // The receiver is gone if the run has ended.
             let _ = sender.send((node, view));
         })?;
-        self.pending.insert(node, now_ns);
         Ok(())
     }
 
@@ -84,5 +94,21 @@ impl MetadataRefresh {
         let result = self.receiver.try_recv().ok()?;
         self.pending.remove(&result.0);
         Some(result)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neither_a_dead_nor_a_silent_broker_holds_up_the_rotation() {
+        // Broker 0 refuses connections at once, and broker 1 never responds.
+        let mut refresh = MetadataRefresh::new();
+        let rounds = [0, 1, HEDGE_NS, HEDGE_NS + 1, HEDGE_NS + 2].map(|now_ns| {
+            refresh.pending.retain(|node, _| *node == 1);
+            refresh.begin_round(3, std::iter::once(0), now_ns)
+        });
+        assert_eq!(rounds, [vec![0, 1], vec![0], vec![0, 2], vec![0], vec![0, 2]]);
     }
 }
