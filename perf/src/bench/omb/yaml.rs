@@ -25,7 +25,11 @@ pub(super) fn parse<T: DeserializeOwned>(text: &str, keys: &[&str]) -> anyhow::R
 
 fn deserialize<T: DeserializeOwned>(text: &str, keys: &[&str]) -> anyhow::Result<T> {
     serde_saphyr::from_str(text).map_err(|error| {
-        let message = error.without_snippet().to_string();
+        let mut message = error.without_snippet().to_string();
+        for rust_type in ["u32", "u64", "i16"] {
+            message =
+                message.replace(&format!("invalid {rust_type}"), "invalid or out-of-range whole number");
+        }
         if let Some(field) = message.strip_prefix("missing field `").and_then(|rest| rest.split('`').next()) {
             return anyhow!("{field} is missing");
         }

@@ -105,7 +105,7 @@ impl RunIndex {
         }
     }
 
-    /// Marks the runs that belong to another report. A comparison stores no time, so it gets that of its first run.
+    /// Marks the runs that belong to another report. A comparison takes its title and start time from them.
     fn link_nested_runs(&mut self) {
         let dir = |entry: &IndexEntry| self.root.join(&entry.path);
         let (runs, parents): (Vec<_>, Vec<_>) =
@@ -116,7 +116,8 @@ impl RunIndex {
             let nearest = path.ancestors().skip(1).find(|path| parents.contains_key(*path));
             let Some(parent) = nearest.and_then(|path| parents.get_mut(path)) else { continue };
             run.nested = true;
-            if parent.kind == ReportKind::Comparison {
+            if parent.kind == ReportKind::Comparison && run.readable {
+                parent.workload.clone_from(&run.workload);
                 parent.started_unix_ms = parent.started_unix_ms.into_iter().chain(run.started_unix_ms).min();
             }
         }

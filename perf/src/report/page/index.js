@@ -80,4 +80,3 @@ more.onclick = () => show(2 * body.rows.length);
 window.onhashchange = restore;
 restore();
 form.hidden = false;
-body.classList.add("ready");

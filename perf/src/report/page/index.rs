@@ -17,7 +17,7 @@ pub fn page(index: &RunIndex, here: &Path) -> String {
     let name = index.root.file_name().unwrap_or(index.root.as_os_str()).to_string_lossy();
     let unreadable = index.entries.iter().filter(|entry| !entry.readable).count();
     let header = format!(
-        "<style>{}</style>\n<noscript><style>.index tbody {{ display: table-row-group !important; }}</style></noscript>\n\
+        "<style>{}</style>\n\
          <header>\n<div>\n<p class=\"over\">Ringlog run index</p>\n<h1>{}</h1>\n<p class=\"sub\">{}{}. \
          Curves and searches show their highest sustainable rate.</p>\n</div>\n</header>\n",
         include_str!("index.css"),
