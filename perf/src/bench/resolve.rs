@@ -361,7 +361,9 @@ fn topic_configs(p: &mut OptionResolver<'_>) -> Vec<(String, String)> {
 fn topic_profiles(p: &mut OptionResolver<'_>) -> Vec<TopicProfileArg> {
     let (profiles, origin) = match &p.flags.topic_profile[..] {
         [] => {
-            (p.file.topic_profile.iter().map(|arg| arg.clone().without(p.flags)).collect(), Origin::Workload)
+            let overrides = || p.file.properties.as_deref().into_iter().chain([p.flags]);
+            let reduced = |arg: &TopicProfileArg| overrides().fold(arg.clone(), TopicProfileArg::without);
+            (p.file.topic_profile.iter().map(reduced).collect(), Origin::Workload)
         }
         given => (given.to_vec(), Origin::Flag),
     };

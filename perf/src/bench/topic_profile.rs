@@ -34,7 +34,7 @@ pub struct TopicProfileArg {
 }
 
 impl TopicProfileArg {
-    /// Removes the keys that a flag overrides for all topics.
+    /// Removes the keys that a flag or client property overrides for all topics.
     pub(super) fn without(mut self, flags: &LoadOptions) -> TopicProfileArg {
         self.partitions.take_if(|_| flags.partitions.is_some());
         self.partition_weights.take_if(|_| flags.partitions.is_some());
@@ -192,6 +192,14 @@ mod tests {
             let second = resolved(load_args(&first).iter().map(String::as_str), "");
             assert_eq!(format!("{:?}", second.plan), format!("{:?}", first.plan));
         }
+    }
+
+    #[test]
+    fn client_properties_override_every_profile() {
+        let mut file = workload::parse(FILE).unwrap();
+        file.properties = Some(Box::new(workload::parse("compression = 'gzip'").unwrap()));
+        let plan = settle(&Default::default(), &file, "t".to_owned()).plan;
+        assert_eq!(load_settings(&plan).compression, "gzip");
     }
 
     #[test]
