@@ -36,7 +36,8 @@ Exit codes: 0 no regression · 3 runs not comparable · 5 a data check failed ·
 pub(super) const TREND_HELP: &str = "\
 Comparable runs form a series. From its fourth run on, a run is marked if it lies outside the range expected from earlier runs.
 
-Exit codes, for the latest run of each series: 0 no regression · 5 a data check failed · 6 no verdict · 10 regression";
+Exit codes, for the latest run of each series: 0 no regression found · 5 a data check failed · 6 earlier runs were assessed, \
+but the newest was not · 10 regression";
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct CompareArgs {
@@ -260,7 +261,7 @@ pub(super) fn run_trend(args: &TrendArgs) -> anyhow::Result<u8> {
     Ok(match document.status {
         TrendStatus::DataCheckFailed => exit::DATA_CHECK,
         TrendStatus::Regression => exit::REGRESSION,
-        TrendStatus::NoVerdict => exit::INVALID,
-        TrendStatus::NoRegression => 0,
+        TrendStatus::NoVerdict if document.newest_run_is_unassessed() => exit::INVALID,
+        TrendStatus::NoVerdict | TrendStatus::NoRegression => 0,
     })
 }

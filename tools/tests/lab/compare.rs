@@ -480,13 +480,17 @@ fn a_trend_passes_only_if_its_latest_runs_were_assessed_and_did_not_regress() {
 
     keep(&dir.join("nested"), &a_run(11, 1.3));
     assert_eq!(trend("--json").code, Some(10));
-    assert_eq!(trend("--threshold=50%").code, Some(6), "no regression, but the other load has no verdict");
+    let output = trend("--threshold=50%");
+    assert!(output.code == Some(0) && output.out.contains("NO VERDICT"), "only an older run lacks a verdict");
+    let output = ringlog(root.path(), &["report", "trend", "a/nested"]);
+    assert!(output.code == Some(0) && output.out.contains("NO VERDICT"), "there is no baseline yet");
 
     keep(&dir, &a_run(12, 1.0));
     assert_eq!(trend("--json").code, Some(0), "the other load is superseded");
     fs::write(dir.join("run-00/report.json"), "{").unwrap();
     let output = trend("--markdown");
-    assert_eq!(output.code, Some(6), "the unreadable run may be the latest");
+    assert_eq!(output.code, Some(0));
+    assert!(output.out.contains("Trend: NO VERDICT"), "the unreadable run may be the latest");
     assert!(output.out.contains("(regression +") && output.out.contains("(skipped)"), "{}", output.out);
 }
 

@@ -160,6 +160,16 @@ impl TrendDocument {
             warnings: history.warnings.clone(),
         }
     }
+
+    /// Whether the newest run has no verdict although the directory has a baseline. A new directory, a retired series and an
+    /// old unreadable report do not count, because they would fail a nightly job that has nothing to fix.
+    pub fn newest_run_is_unassessed(&self) -> bool {
+        let newest =
+            self.series.iter().max_by_key(|series| series.runs.last().map(|run| run.started_unix_ms));
+        let metrics = self.series.iter().flat_map(|series| &series.metrics);
+        newest.is_some_and(|series| series.status == TrendStatus::NoVerdict)
+            && metrics.flat_map(|metric| &metric.points).flatten().any(|point| point.assessment.is_some())
+    }
 }
 
 /// A superseded series will never get a verdict, so it does not withhold the overall one.
