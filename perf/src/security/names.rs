@@ -121,5 +121,6 @@ pub(super) fn nearest(name: &str) -> Option<&'static str> {
 pub(super) fn is_secret(name: &str) -> bool {
     let endings =
         ["pass", "password", "secret", "secret.key", "token", "jaas.config", "keystore.key", "key.pem"];
-    endings.iter().any(|ending| name.trim().ends_with(ending))
+    let name = name.trim().to_ascii_lowercase();
+    endings.iter().any(|ending| name.ends_with(ending))
 }

@@ -11,7 +11,7 @@ fn commands_run_in_order_of_time_and_a_stall_follows_the_baseline() {
     // The benchmark's children are this shell and the broker.
     let pause =
         "1s=broker=$(cat /proc/$PPID/task/$PPID/children); kill -STOP $broker; sleep 1.5; kill -CONT $broker";
-    let fail = "2s=echo '<b>output' password=secret ; exit 3";
+    let fail = "2s=echo '<b>output' TOKEN=secret ; exit 3";
     let args = ["--rate", "500", "--warmup", "300ms", "--duration", "5s", "--at", fail, "--at", pause];
     let (output, report) = bench_with(dir.path(), &args);
     is_clean(&report);
@@ -19,10 +19,10 @@ fn commands_run_in_order_of_time_and_a_stall_follows_the_baseline() {
     let (faults, commands) = (&report["faults"], &report["faults"]["commands"]);
     assert_eq!([&commands[0]["exit_code"], &commands[1]["exit_code"]], [0, 3], "{faults}");
     assert!(commands[0]["started_s"].as_f64() >= Some(1.0), "{faults}");
-    let later = [&commands[1]["during"], &commands[1]["after"]];
+    let later = [0, 1].map(|index| [&commands[index]["during"], &commands[index]["after"]]).concat();
     assert!(later.iter().any(|period| period["response_us"]["max"].as_f64() > Some(1e6)), "{faults}");
     let end = |period: &serde_json::Value| Some(period["start_s"].as_f64()? + period["length_s"].as_f64()?);
-    assert_eq!(end(later[1]).or(end(later[0])), Some(5.0), "the last interval is assessed: {faults}");
+    assert_eq!(end(later[3]).or(end(later[2])), Some(5.0), "the last interval is assessed: {faults}");
 
     assert_eq!(output.status.code(), Some(6));
     assert!(report["validity"]["reasons"].to_string().contains("the command at 2s failed with exit code 3"));

@@ -24,6 +24,8 @@ const THROUGHPUT_SHARE: f64 = 0.8;
 const ONSET_MAX: Duration = Duration::from_secs(60);
 /// After this much normal operation, a later spike is no longer attributed to the command.
 const GAP_MAX: Duration = Duration::from_secs(10);
+/// This many disturbed intervals in a row are no spike, and count however late they begin.
+const LASTING_INTERVALS: usize = 5;
 
 /// The figures by which an interval is judged.
 fn figures(interval: &Interval) -> NormalRange {
@@ -75,13 +77,15 @@ struct CommandWindow {
 
 impl CommandWindow {
     /// Treats all intervals so far as disturbed, if a disturbance that began at `since` can be due to this command.
-    fn attribute(&mut self, since: Duration) {
+    fn attribute(&mut self, since: Duration, is_lasting: bool) {
         let latest = match (self.exited, &self.during) {
             (None, _) => Duration::MAX,
             (Some(exited), None) => exited + ONSET_MAX,
             (Some(exited), Some(during)) => exited.max(during.end()) + GAP_MAX,
         };
-        if let Some(after) = self.after.take_if(|after| since <= latest.min(after.end())) {
+        if let Some(after) =
+            self.after.take_if(|after| since <= after.end() && (is_lasting || since <= latest))
+        {
             extend(&mut self.during, &after);
         }
     }
@@ -92,6 +96,7 @@ pub(super) struct RecoveryTracker {
     lowest_rate_share: f64,
     before: Option<Interval>,
     baseline: VecDeque<NormalRange>,
+    disturbed_in_a_row: usize,
     windows: Vec<CommandWindow>,
     /// The windows that take new intervals. Commands that start in the same interval share it and the following ones.
     current: std::ops::Range<usize>,
@@ -126,8 +131,11 @@ impl RecoveryTracker {
         }
         let Some(normal) = self.normal() else { return };
         self.windows[self.current.clone()].iter_mut().for_each(|window| extend(&mut window.after, interval));
-        if let Some(since) = disturbed_since(interval, &normal) {
-            self.windows.iter_mut().for_each(|window| window.attribute(since));
+        let since = disturbed_since(interval, &normal);
+        self.disturbed_in_a_row = since.map_or(0, |_| self.disturbed_in_a_row + 1);
+        if let Some(since) = since {
+            let is_lasting = self.disturbed_in_a_row >= LASTING_INTERVALS;
+            self.windows.iter_mut().for_each(|window| window.attribute(since, is_lasting));
         }
     }
 
@@ -224,6 +232,7 @@ mod tests {
             // A delayed effect counts, but an unrelated spike long after recovery does not.
             ("..................s.", Some(16.0)),
             ("...s..............s.", Some(1.0)),
+            ("...s..............sssss", None),
             // A few partitions were stalled all along.
             ("...s..............L.", Some(16.0)),
             ("000....", None),
