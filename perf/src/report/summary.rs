@@ -169,7 +169,7 @@ fn faults(out: &mut String, document: &RunReport) {
     for (number, command) in (1..).zip(&faults.commands) {
         line(
             out,
-            &format!("command {number} {} · {}: {}", command.status(), command.recovery(), command.command),
+            &format!("command {number} `{}` {} · {}", command.command, command.status(), command.recovery()),
         );
     }
 }
