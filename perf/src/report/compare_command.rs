@@ -183,11 +183,11 @@ fn sweep_inputs(args: &CompareArgs) -> Option<Vec<SweepInput>> {
     let arguments = [&args.a].into_iter().chain(&args.b);
     let sweeps: Vec<_> =
         arguments.filter_map(|argument| import::sweep(&InputArgument::parse(argument).ok()?)).collect();
-    if sweeps.len() == 1 + args.b.len() && args.metric.is_empty() {
+    if sweeps.len() == 1 + args.b.len() && args.metric.is_empty() && !args.overlay {
         return Some(sweeps);
     }
     eprintln!(
-        "note    the rates of {} are pooled; for a capacity comparison, pass only curves and searches, and no --metric",
+        "note    the rates of {} are pooled; for a capacity comparison, pass only curves and searches, without --metric or --overlay",
         sweeps.first()?.dir.display()
     );
     None

@@ -30,7 +30,7 @@ fn slow_consumers_and_violated_slos_are_not_sustainable_and_curves_can_be_compar
         0
     );
     let (code, text) = curve("--rates 200 --null --slo end_to_end_us.p75<1us --out slo");
-    assert!(matches!(code, 6 | 99), "{code}: {text}");
+    assert_eq!(code, 99, "{text}");
 
     let (code, json) = run("report compare workers=queue slo/curve.json --json --html page.html");
     let document: Value = serde_json::from_str(&json).unwrap();
@@ -44,6 +44,7 @@ fn slow_consumers_and_violated_slos_are_not_sustainable_and_curves_can_be_compar
     let (code, _) =
         run(&format!("bench -b {} --broker-pid {} --out pids", listener.local_addr().unwrap(), u32::MAX));
     assert_eq!(code, 2, "a missing process would count as using no CPU");
+    assert!(run("report compare queue slo --overlay").1.contains("Compared results"));
     assert_eq!(run("report compare queue/01").0, 2);
     assert_eq!(run("report compare queue missing/curve.json").0, 2);
 }

@@ -75,10 +75,10 @@ fn a_search_and_a_curve_leave_one_document_and_a_folder_for_each_rate() {
         }
         (output, curve, points)
     };
-    // A machine that is busy with other tests may meet no limit (99), or be too late to tell (6).
+    // A machine that is busy with other tests may meet no limit at all: 99.
     let (output, curve, points) = run(&["search", "--limit", "p50=1s", "--tolerance", "30%", "--steps", "3"]);
-    let codes: &[i32] = if points.iter().any(|point| point["held"] == true) { &[0] } else { &[6, 99] };
-    assert!(codes.contains(&output.status.code().unwrap()), "{output:?}");
+    let code = if points.iter().any(|point| point["held"] == true) { 0 } else { 99 };
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stdout).ends_with("search/index.html\n"), "{output:?}");
     assert!((1..=3).contains(&points.len()) && curve["kind"] == "search");
     assert!(curve["max_records_per_s"].as_f64().is_some_and(|n| n > 1_000.0), "{curve}");

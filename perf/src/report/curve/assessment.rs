@@ -1,8 +1,8 @@
 //! Decides whether a run's rate is sustainable: producers reach it, consumers keep up and every limit holds.
 
 use super::consumers::ConsumerProgress;
-use super::document::{CurveLimit, limited_percentiles};
-use super::point::{CurvePoint, LimitingFactor, rate_text};
+use super::document::{CurveLimit, latency_limits, limited_percentiles};
+use super::point::{CurvePoint, LimitingFactor, PointLatency, rate_text};
 use crate::report::data::{CheckVerdict, Interval, latency_histogram};
 use crate::report::json::RunReport;
 use crate::report::percentile::Percentile;
@@ -75,12 +75,14 @@ fn objection(
         return (report.validity.reasons.len() > excused)
             .then(|| (Incomplete, report.validity.reasons.join("; ")));
     };
+    let blames_lateness =
+        validity::generator_was_late(report) && (factor == Rate || !exceeded_without_late_sends(run, limit));
     Some(match factor {
         Rate | Consumers if report.generator.bottleneck => {
             (Generator, format!("{text}, but the load generator was saturated"))
         }
         // Late sends do not make consumers fall behind.
-        Rate | Latency | Slo if validity::generator_was_late(report) => (
+        Rate | Latency | Slo if blames_lateness => (
             Generator,
             format!("{text}, but the load generator was late for {} of sends", units::percent(late)),
         ),
@@ -89,6 +91,20 @@ fn objection(
         }
         _ => (factor, text),
     })
+}
+
+/// Whether a latency limit is exceeded even if the late sends account for all of the slowest samples.
+fn exceeded_without_late_sends(run: &Run, limit: Option<&CurveLimit>) -> bool {
+    let exceeded = |(latency, percentile, us): (PointLatency, Percentile, f64)| {
+        let samples = match latency {
+            PointLatency::Response => &run.latency.produce_response,
+            PointLatency::EndToEnd => &run.latency.end_to_end,
+        };
+        let quantile = percentile.quantile() - run.document.validity.late_share;
+        quantile > 0.0
+            && samples.as_ref().is_some_and(|samples| samples.value_at_quantile(quantile) as f64 / 1e3 > us)
+    };
+    !run.document.generator.bottleneck && latency_limits(limit, &run.document.slo).into_iter().any(exceeded)
 }
 
 fn missed_rate(report: &RunReport) -> Option<Objection> {

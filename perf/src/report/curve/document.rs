@@ -192,8 +192,7 @@ impl CurveDocument {
             _ if self.partial => exit::INTERRUPTED,
             _ if self.limits().is_empty() => 0,
             RateStatus::Passed => 0,
-            RateStatus::Failed => exit::SLO,
-            RateStatus::NotAssessed => exit::INVALID,
+            RateStatus::Failed | RateStatus::NotAssessed => exit::SLO,
         }
     }
 
@@ -261,7 +260,10 @@ impl CurveDocument {
     }
 }
 
-fn latency_limits(limit: Option<&CurveLimit>, slos: &[SloResult]) -> Vec<(PointLatency, Percentile, f64)> {
+pub(super) fn latency_limits(
+    limit: Option<&CurveLimit>,
+    slos: &[SloResult],
+) -> Vec<(PointLatency, Percentile, f64)> {
     let of_slo = |slo: &SloResult| {
         let (latency, percentile) = match slo.key.split_once("_us.")? {
             ("produce.response", percentile) => (PointLatency::Response, percentile),

@@ -39,16 +39,35 @@ fn producers_and_the_consumers_of_every_group_must_reach_the_rate() {
 
 #[test]
 fn a_pause_or_bursty_delivery_is_not_a_growing_backlog() {
-    let pause_at_the_end = |report: &mut RunReport| {
-        report.intervals[9].records_out = 0;
-        report.intervals[9].end_to_end_us.as_mut().unwrap().mean = 2e6;
+    let recovered = |report: &mut RunReport| {
+        (report.intervals[8].records_out, report.intervals[9].records_out) = (0, 1_000);
+        report.intervals[9].end_to_end_us.as_mut().unwrap().max = 2e6;
     };
-    assert_eq!(factor(500.0, pause_at_the_end), None);
+    assert_eq!(factor(500.0, recovered), None);
+    assert_eq!(factor(500.0, |report| report.intervals[9].records_out = 0), None);
     // One burst slips past the sampling time, and latency stays flat.
     assert_eq!(factor(500.0, |report| report.intervals[5].records_out = 0), None);
     let expired =
         |report: &mut RunReport| (report.intervals[5].records_out, report.check.found.expired) = (0, 500);
     assert_eq!(factor(500.0, expired), Some(Consumers));
+}
+
+#[test]
+fn consumers_that_stop_late_in_the_run_did_not_keep_up() {
+    let stopped = |report: &mut RunReport| {
+        report.intervals[7..].iter_mut().for_each(|interval| interval.records_out = 0);
+        report.intervals[9].end_to_end_us.as_mut().unwrap().max = 3e6;
+    };
+    assert_eq!(factor(500.0, stopped), Some(Consumers));
+}
+
+#[test]
+fn a_few_late_sends_do_not_excuse_a_slow_median() {
+    let mut run = SYSTEM.run(500.0);
+    for (late_share, expected) in [(0.02, Latency), (0.6, Generator)] {
+        run.document.validity.late_share = late_share;
+        assert_eq!(assess(&run, "01", 500.0, Some(&limit("p50=100us")), false).stopped_by, Some(expected));
+    }
 }
 
 #[test]
@@ -111,7 +130,7 @@ fn the_result_and_exit_code_follow_from_the_points() {
         ([None, Some(Consumers)], 100.0, 0, "200 records/s failed: a growing consumer backlog"),
         ([Some(Rate), None], 200.0, 0, "a rate below the highest sustainable rate failed"),
         ([Some(Slo), Some(Slo)], 0.0, 99, "no tested rate meets"),
-        ([Some(Host), Some(Generator)], 0.0, 6, "ended early"),
+        ([Some(Host), Some(Generator)], 0.0, 99, "ended early"),
         ([None, Some(Data)], 100.0, 5, "a data check failed"),
     ] {
         let mut document = CurveDocument::new(&report, Some(limit("p99=1s")));
