@@ -141,8 +141,8 @@ impl<'a> Launcher<'a> {
             clock,
             versions,
             view,
+            retention: provision::retention(&mut client, plan, &starts),
             starts,
-            retention: provision::retention(&mut client, plan),
             setup,
             began_ns,
         }))

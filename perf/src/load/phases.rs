@@ -16,6 +16,7 @@ use super::group::share_member::create_share_groups;
 use super::plan::{Acks, Mode, Plan, RECORD_LOCK_DURATION, StartAt};
 use super::producer::Producer;
 use super::progress::Phase;
+use super::provision::final_offsets;
 use super::slice_result::SliceResult;
 use super::totals::Totals;
 use super::warm::{self, WarmEnd, WarmRule};
@@ -308,6 +309,14 @@ impl<'a> LoadPhases<'a> {
         }
     }
 
+    /// The first slice reads how far the logs grew, which shows whether they can have reached `retention.bytes`.
+    fn read_end_offsets(&mut self) {
+        let EventLoop { run, tally, slice, .. } = &mut self.event_loop;
+        if slice.owns(0) && tally.checker.needs_end_offsets() {
+            tally.checker.set_end_offsets(final_offsets(self.plan, &run.topics));
+        }
+    }
+
     /// Hands over the last interval and closes all clients.
     pub(super) fn finish(mut self) -> SliceResult {
         self.abandon_producers();
@@ -317,6 +326,9 @@ impl<'a> LoadPhases<'a> {
         self.event_loop.tally.checker.set_time(self.event_loop.run.stamp_ns(now));
         let interrupted = self.event_loop.stop.load(Ordering::Relaxed);
         leave_groups(&self.event_loop.consumers, &self.event_loop.run);
+        if !interrupted && self.read_end != ReadEnd::Stalled {
+            self.read_end_offsets();
+        }
         let EventLoop { run, tally, meter, .. } = &self.event_loop;
         SliceResult {
             totals: Totals {

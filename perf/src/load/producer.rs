@@ -486,7 +486,9 @@ impl Producer {
     /// Numbers, compresses and checksums a batch that is about to be sent for the first time.
     fn seal(&mut self, run: &RunContext, tally: &mut RunCounters, batch: &mut Batch, now_ns: u64) {
         batch.close(now_ns);
-        tally.ledger(batch.partition, self.index).next = batch.end_sequence();
+        let ledger = tally.ledgers.stream(batch.partition, self.index);
+        tally.checker.sending(batch.partition, ledger, run.stamp_ns(now_ns));
+        ledger.next = batch.end_sequence();
         let sender = match &mut self.transactor {
             Some(transactor) => transactor.seal(batch.partition, batch.records),
             None => self.way.sequencer.seal(batch),

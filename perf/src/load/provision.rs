@@ -25,6 +25,9 @@ const TOPICS_PER_REQUEST: usize = 200;
 /// More than a record's key and framing, a batch header of its own and a codec's framing add to its value in the log.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 256;
 
+/// More than the size of a transaction marker. A partition gets at most one per record.
+const MARKER_BYTES_MAX: usize = 128;
+
 /// Creates all of the plan's topics, and fails if one exists. After a failure, it deletes the topics whose creation the
 /// broker confirmed, and no others.
 pub fn create(client: &mut Client, plan: &Plan) -> Result<(), ClientError> {
@@ -126,7 +129,7 @@ pub(super) fn check_not_compacted(client: &mut Client, names: &[String]) -> Resu
 }
 
 /// The topics' effective cleanup settings, including inherited ones. The plan's fill in what the broker does not report.
-pub(super) fn retention(client: &mut Client, plan: &Plan) -> Retention {
+pub(super) fn retention(client: &mut Client, plan: &Plan, starts: &[i64]) -> Retention {
     let names = plan.topic_names();
     let mut reported = HashMap::new();
     let described = names.chunks(TOPICS_PER_REQUEST).try_for_each(|names| {
@@ -135,15 +138,29 @@ pub(super) fn retention(client: &mut Client, plan: &Plan) -> Retention {
     if let Err(error) = described {
         eprintln!("note    cannot read the topic's retention ({error}); expired records may count as lost");
     }
-    // Other producers and transaction markers add an unknown number of bytes.
-    let is_bounded = !plan.existing_topic && plan.transaction.is_none();
+    let marker_bytes = if plan.transaction.is_some() { MARKER_BYTES_MAX } else { 0 };
     // A codec can expand incompressible values slightly.
-    let record_bytes_max = (plan.sizes.max + plan.sizes.max / 100 + RECORD_OVERHEAD_BYTES_MAX) as u64;
-    let topics = names.iter().map(|name| {
+    let record_bytes_max =
+        (plan.sizes.max + plan.sizes.max / 100 + RECORD_OVERHEAD_BYTES_MAX + marker_bytes) as u64;
+    let topics = names.iter().enumerate().map(|(topic, name)| {
         let configs = plan.topic_configs.iter().cloned().chain(reported.remove(name).unwrap_or_default());
-        TopicRetention::new(&configs.collect(), is_bounded.then_some(record_bytes_max))
+        (
+            plan.partition_count(topic),
+            TopicRetention::new(&configs.collect(), record_bytes_max, plan.existing_topic),
+        )
     });
-    Retention { topics: topics.collect(), partitions_per_topic: plan.partitions }
+    Retention::new(topics, starts)
+}
+
+/// The log end offsets from the current leaders, or none if they are unavailable.
+pub(super) fn final_offsets(plan: &Plan, topics: &Topics) -> Vec<i64> {
+    Client::connect_any(&plan.brokers, &plan.access)
+        .and_then(|mut client| refresh(&mut client, topics))
+        .and_then(|view| end_offsets(&view, &plan.access))
+        .unwrap_or_else(|error| {
+            eprintln!("note    cannot read the log end offsets ({error}); lost records may count as expired");
+            Vec::new()
+        })
 }
 
 fn wrong_partition_count(name: &str, topic: &TopicMetadata, expected: usize) -> ClientError {

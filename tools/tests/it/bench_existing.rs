@@ -43,3 +43,24 @@ fn records_deleted_by_the_topics_own_retention_are_not_lost() {
     let check = &report["check"];
     assert!(check["lost"] == 0 && check["expired"].as_u64() > Some(0), "{check}");
 }
+
+#[test]
+fn a_size_limit_that_the_topic_never_reaches_does_not_excuse_deleted_records() {
+    let (dir, [port]) = (directory(), ports());
+    let broker = Broker::start_with(dir.path(), 1, port, &[]);
+    broker.until_said("ready BROKERS", 1);
+    let path = dir.path();
+    let ringlog = |line: &str| run(path, port, line);
+    assert!(ringlog("topic create t --config retention.bytes=1000000000").status.success());
+    let load =
+        "bench --existing-topic --topic t --mode produce --rate 100 --warmup 0 --duration 3s --out report";
+    let output = std::thread::scope(|scope| {
+        let bench = scope.spawn(|| ringlog(load));
+        while !bench.is_finished() {
+            assert!(ringlog("topic alter t --delete-records-before end -y").status.success());
+            std::thread::sleep(std::time::Duration::from_millis(100));
+        }
+        bench.join().unwrap()
+    });
+    assert_eq!(output.status.code(), Some(5), "{output:?}");
+}

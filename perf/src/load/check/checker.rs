@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::backlog::BacklogBound;
 use super::evidence::{Evidence, ReaderGroup, SessionEvidence};
-use super::ledger::Ledgers;
+use super::ledger::{Ledgers, SentSequences};
 use super::queue::{Acceptance, QueueEvidence};
 use super::retention::Retention;
 use super::sequence_set::SequenceSet;
@@ -81,6 +82,25 @@ impl Checker {
         self.now_ns = now_ns;
     }
 
+    /// Whether the check has a use for [`Checker::set_end_offsets`].
+    #[must_use]
+    pub fn needs_end_offsets(&self) -> bool {
+        self.retention.limits_size()
+    }
+
+    /// Sets the log end offsets after all consumers have finished.
+    pub fn set_end_offsets(&mut self, ends: Vec<i64>) {
+        self.retention.ends = ends;
+    }
+
+    /// Notes that the stream's next records get a timestamp of `now_ns` or later.
+    pub fn sending(&self, partition: usize, sent: &mut SentSequences, now_ns: u64) {
+        let last_ns = sent.send_times.last().map_or(self.began_ns, |(time_ns, _)| *time_ns);
+        if now_ns.saturating_sub(last_ns) >= self.retention.of(partition as u32).time_resolution_ns() {
+            sent.push_send_time(now_ns);
+        }
+    }
+
     /// Declares a group, so that its records count as unchecked even if it never gets an assignment.
     pub fn expect_group(&mut self, group: ReaderGroup) {
         self.groups.insert(group);
@@ -96,6 +116,8 @@ impl Checker {
             spans: Vec::new(),
             passes: Vec::new(),
             end: ReadEnd::Interrupted,
+            backlog: BacklogBound::at(offset as u64),
+            skipped_by_age_ns: 0,
         };
         self.sessions.push(Session {
             evidence,
@@ -114,11 +136,12 @@ impl Checker {
 
     /// Checks the value of the next record, and returns its stamp if it belongs to this run.
     pub fn record(&mut self, session: SessionId, value: &[u8]) -> Option<Stamp> {
-        let Session { current: span, position_ns, .. } = &mut self.sessions[session.0];
+        let Session { evidence, current: span, position_ns, served_ns, .. } = &mut self.sessions[session.0];
         match Stamp::read(value).filter(|stamp| stamp.run == self.run) {
             Some(stamp) if (stamp.producer as usize) < self.producers => {
                 span.record(stamp.producer, stamp.sequence);
                 *position_ns = stamp.planned_ns;
+                evidence.backlog.read(span.end as u64, stamp.planned_ns, *served_ns);
                 self.records_read += 1;
                 return Some(stamp);
             }
@@ -150,8 +173,9 @@ impl Checker {
         span.skipped += skipped;
         // The last record read was deleted too, so its age shows whether retention can be the cause.
         let age_ns = self.now_ns.saturating_sub(self.began_ns.max(*position_ns));
-        if self.retention.of(evidence.partition).expires_at_age(age_ns) {
+        if skipped > 0 && self.retention.of(evidence.partition).expires_at_age(age_ns) {
             span.skipped_by_age += skipped;
+            evidence.skipped_by_age_ns = self.now_ns;
         }
         span.end = offset;
     }
@@ -188,7 +212,8 @@ impl Checker {
     /// The handle for a partition of a share group, which all its members on this thread use.
     pub fn queue(&mut self, group: ReaderGroup, partition: usize) -> QueueId {
         *self.queue_ids.entry((group, partition as u32)).or_insert_with(|| {
-            self.queues.push(QueueEvidence::new(self.began_ns));
+            self.queues
+                .push(QueueEvidence::new(self.began_ns, self.retention.written(partition as u32).start));
             QueueId(self.queues.len() - 1)
         })
     }
@@ -198,7 +223,7 @@ impl Checker {
         let queue = &mut self.queues[queue.0];
         match Stamp::read(value).filter(|stamp| stamp.run == self.run) {
             Some(stamp) if (stamp.producer as usize) < self.producers => {
-                queue.deliver(offset, stamp);
+                queue.deliver(offset, stamp, self.now_ns);
                 queue.advance(stamp.planned_ns.max(self.began_ns), self.now_ns);
                 self.records_read += 1;
                 return Some(stamp);
@@ -207,6 +232,11 @@ impl Checker {
             _ => queue.corrupt += 1,
         }
         None
+    }
+
+    /// Notes that the partition's leader responded without an error and had no records to deliver.
+    pub fn queue_empty(&mut self, queue: QueueId, now_ns: u64) {
+        self.queues[queue.0].empty_ns = now_ns;
     }
 
     /// Counts an unreadable batch that a share consumer received.
@@ -241,12 +271,14 @@ impl Checker {
         let queue = |id: &QueueId| {
             let mut queue = self.queues[id.0].clone();
             queue.advance(self.now_ns, self.now_ns);
+            queue.unavailable = self.now_ns > queue.empty_ns + UNAVAILABLE_NS;
             queue
         };
         Evidence {
             expiry: None,
             retention: self.retention.clone(),
             elapsed_ns: self.now_ns.saturating_sub(self.began_ns),
+            ended_ns: self.now_ns,
             sent: ledgers.to_vec(),
             groups: self.groups.iter().copied().collect(),
             sessions: self.sessions.iter().map(snapshot).collect(),

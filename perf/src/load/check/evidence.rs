@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::backlog::BacklogBound;
 use super::ledger::SentSequences;
 use super::queue::{self, QueueEvidence};
 use super::retention::{LegacyExpiry, Retention};
@@ -56,6 +57,11 @@ pub(super) struct SessionEvidence {
     /// The distinct completed passes of a repeating consumer, and how often each occurred.
     pub(super) passes: Vec<(Span, u64)>,
     pub(super) end: ReadEnd,
+    #[serde(default)]
+    pub(super) backlog: BacklogBound,
+    /// When the consumer last skipped offsets while it lagged by `retention.ms`.
+    #[serde(default)]
+    pub(super) skipped_by_age_ns: u64,
 }
 
 /// The input of the data check from one or more threads.
@@ -67,6 +73,8 @@ pub struct Evidence {
     /// The length of the whole run, which no record's age exceeds.
     #[serde(default)]
     pub(super) elapsed_ns: u64,
+    #[serde(default)]
+    pub(super) ended_ns: u64,
     /// Partition, producer and ledger.
     pub(super) sent: Vec<(u32, u32, SentSequences)>,
     pub(super) groups: Vec<ReaderGroup>,
@@ -99,9 +107,8 @@ impl Evidence {
     /// Adds the evidence of another thread or worker of the same run.
     pub fn merge(&mut self, other: Evidence) {
         self.expiry = self.expiry.or(other.expiry);
-        if self.retention.topics.is_empty() {
-            self.retention = other.retention;
-        }
+        self.retention.merge(other.retention);
+        self.ended_ns = self.ended_ns.max(other.ended_ns);
         self.elapsed_ns = self.elapsed_ns.max(other.elapsed_ns);
         self.sent.extend(other.sent);
         self.groups.extend(other.groups);
@@ -140,6 +147,7 @@ impl Evidence {
                     sent,
                     scope: group.scope(),
                     retention: self.expiry.map_or_else(|| self.retention.of(*partition), Into::into),
+                    written: self.retention.written(*partition),
                     has_all_ledgers: all_slices,
                     origin: sessions.iter().map(|session| session.origin).min().unwrap_or(0),
                     has_all_reads,
@@ -147,7 +155,7 @@ impl Evidence {
                 counts.add(&match group {
                     ReaderGroup::Share { .. } => {
                         let parts = queues.get(&(*group, *partition)).map_or(&[][..], Vec::as_slice);
-                        queue::judge(&check, parts, self.stalled, self.elapsed_ns)
+                        queue::judge(&check, parts, self.stalled, self.elapsed_ns, self.ended_ns)
                     }
                     _ => judge_sessions(&check, sessions),
                 });
@@ -163,18 +171,25 @@ impl Evidence {
 
 fn judge_sessions(check: &PartitionCheck<'_>, sessions: &[&SessionEvidence]) -> DataCheckCounts {
     let spans: Vec<Span> = sessions.iter().flat_map(|session| session.spans.iter().cloned()).collect();
+    let has_skipped = |session: &SessionEvidence| {
+        session.spans.iter().chain(session.passes.iter().map(|(pass, _)| pass)).any(|span| span.skipped > 0)
+    };
+    let overtaken = sessions.iter().filter(|session| has_skipped(session));
+    let by_size = check.expirable_by_size(overtaken.map(|session| session.backlog));
+    let skipped_ns = sessions.iter().map(|session| session.skipped_by_age_ns).max().unwrap_or(0);
+    let judge = |spans: &[Span], end| check.judge(spans, end, by_size, skipped_ns);
     if check.scope != Scope::Prepared {
         // A consumer that resumed at the end of the log read nothing, so it cannot vouch for the offsets before it.
         let vouches = |session: &SessionEvidence| {
             check.has_all_reads || session.spans.iter().any(|s| s.start < s.end || s.start == session.origin)
         };
         let end = sessions.iter().filter(|session| vouches(session)).map(|session| session.end).max();
-        return check.judge(&spans, end.unwrap_or_default());
+        return judge(&spans, end.unwrap_or_default());
     }
     // A repeating consumer is expected to stop in the middle of a pass.
-    let mut counts = DataCheckCounts { unchecked: 0, ..check.judge(&spans, ReadEnd::Interrupted) };
+    let mut counts = DataCheckCounts { unchecked: 0, ..judge(&spans, ReadEnd::Interrupted) };
     for (pass, times) in sessions.iter().flat_map(|session| &session.passes) {
-        counts.add_times(&check.judge(std::slice::from_ref(pass), ReadEnd::CaughtUp), *times);
+        counts.add_times(&judge(std::slice::from_ref(pass), ReadEnd::CaughtUp), *times);
     }
     counts
 }

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::sequence_set::SequenceSet;
 
+/// The most send times that a stream keeps.
+const SEND_TIMES_MAX: usize = 64;
+
 /// The records that one producer sent to one partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SentSequences {
@@ -15,6 +18,20 @@ pub struct SentSequences {
     pub unsure: SequenceSet,
     /// The number of records sent before the load began.
     pub(super) prepared: u64,
+    /// Ascending samples of a time and the first sequence that had not been sent by then.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) send_times: Vec<(u64, u64)>,
+}
+
+impl SentSequences {
+    /// Thins out the older half of a full list. A missing sample only makes records seem older.
+    pub(super) fn push_send_time(&mut self, now_ns: u64) {
+        if self.send_times.len() == SEND_TIMES_MAX {
+            let (older, newer) = self.send_times.split_at(SEND_TIMES_MAX / 2);
+            self.send_times = older.iter().step_by(2).chain(newer).copied().collect();
+        }
+        self.send_times.push((now_ns, self.next));
+    }
 }
 
 /// The streams that a thread's producers have written to.

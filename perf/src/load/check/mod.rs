@@ -13,16 +13,20 @@
 //! | `evidence` | The serialisable, mergeable result of one thread |
 //! | `verdict` | Compares a partition's spans with its ledgers |
 //! | `retention` | The deletions that a topic's settings explain |
+//! | `backlog` | An upper bound for a consumer's lag in offsets |
 //! | `queue` | The evidence and verdict for share groups |
 //!
 //! Memory grows with the number of streams, rebalances and gaps, but not with the number of records or commits. Share
 //! consumers on different threads that read the same partition leave gaps in each other's evidence.
 
+mod backlog;
 mod checker;
 mod evidence;
 mod ledger;
 mod queue;
 mod retention;
+#[cfg(test)]
+mod retention_tests;
 mod sequence_set;
 mod span;
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::backlog::BacklogBound;
 use super::sequence_set::SequenceSet;
 use super::span::{Streams, count, pairs};
 use super::verdict::{DataCheckCounts, PartitionCheck};
@@ -41,11 +42,19 @@ pub(super) struct QueueEvidence {
     /// The greatest age that such a record reached before the next delivery.
     #[serde(default)]
     lag_max_ns: u64,
+    #[serde(default)]
+    backlog: BacklogBound,
+    /// The time of the last ShareFetch response with neither records nor an error.
+    #[serde(skip)]
+    pub(super) empty_ns: u64,
+    /// Whether there was no such response at the end of the run.
+    #[serde(default)]
+    pub(super) unavailable: bool,
 }
 
 impl QueueEvidence {
-    pub(super) fn new(began_ns: u64) -> QueueEvidence {
-        QueueEvidence { position_ns: began_ns, ..QueueEvidence::default() }
+    pub(super) fn new(began_ns: u64, offset: u64) -> QueueEvidence {
+        QueueEvidence { position_ns: began_ns, backlog: BacklogBound::at(offset), ..QueueEvidence::default() }
     }
 
     /// Moves on to a record that was scheduled at `position_ns`.
@@ -54,13 +63,17 @@ impl QueueEvidence {
         self.position_ns = position_ns;
     }
 
-    pub(super) fn deliver(&mut self, offset: u64, stamp: Stamp) {
+    pub(super) fn deliver(&mut self, offset: u64, stamp: Stamp, now_ns: u64) {
+        self.backlog.read(offset, stamp.planned_ns, now_ns);
         self.deliveries += 1;
         self.delivered_offsets.insert(offset..offset.saturating_add(1));
         self.seen.entry(stamp.producer).or_default().insert(stamp.sequence..stamp.sequence.saturating_add(1));
     }
 
     pub(super) fn accept(&mut self, offsets: &SequenceSet, acceptance: Acceptance) {
+        if !offsets.is_empty() {
+            self.backlog.held(offsets.start());
+        }
         match acceptance {
             Acceptance::Confirmed => {
                 self.confirmations += offsets.count();
@@ -78,6 +91,7 @@ pub(super) fn judge(
     parts: &[&QueueEvidence],
     stalled: bool,
     elapsed_ns: u64,
+    ended_ns: u64,
 ) -> DataCheckCounts {
     let sum = |of: fn(&QueueEvidence) -> u64| parts.iter().map(|part| of(part)).sum::<u64>();
     let union =
@@ -90,12 +104,16 @@ pub(super) fn judge(
     let unaccepted = unconfirmed.without(&union(|part| &part.unknown_offsets)).count();
     let missing = undelivered + unaccepted;
     let unknown = unconfirmed.count() - unaccepted;
-    let (expired, lost, unchecked) = if !check.has_all_reads {
+    // Retention also deletes records that were released or whose lock expired.
+    let old = check.expirable_by_age(&seen, ended_ns) + unaccepted;
+    let expired = missing.min(expired_max(check, parts, old, elapsed_ns));
+    let is_unavailable = stalled && parts.iter().all(|part| part.unavailable);
+    let (expired, lost, unchecked) = if !check.has_all_reads || is_unavailable {
         (0, 0, missing + unknown)
     } else if stalled {
-        (0, missing, unknown)
+        // Records that retention could have deleted may instead be stuck in the queue.
+        (0, missing - expired, expired + unknown)
     } else {
-        let expired = missing.min(expired_max(check, parts, elapsed_ns));
         // The group has no lag, so the broker has finished the records with an unknown result.
         (expired, missing - expired, 0)
     };
@@ -115,15 +133,17 @@ pub(super) fn judge(
 }
 
 /// The most records that the topic's settings explain. A broker skips deleted records without notifying the group.
-fn expired_max(check: &PartitionCheck<'_>, parts: &[&QueueEvidence], elapsed_ns: u64) -> u64 {
-    let lag_ns = parts.iter().map(|part| part.lag_max_ns).max().unwrap_or(elapsed_ns);
+fn expired_max(check: &PartitionCheck<'_>, parts: &[&QueueEvidence], old: u64, elapsed_ns: u64) -> u64 {
+    if check.retention.compacted {
+        return u64::MAX;
+    }
+    let readers = || parts.iter().filter(|part| part.deliveries > 0);
+    let whole_log = readers().next().is_none().then(BacklogBound::default);
+    let by_size = check.expirable_by_size(readers().map(|part| part.backlog).chain(whole_log));
+    let lag_ns = readers().map(|part| part.lag_max_ns).max().unwrap_or(elapsed_ns);
     // A locked record keeps ageing while later ones are delivered.
     let age_ns = lag_ns.saturating_add(RECORD_LOCK_DURATION.as_nanos() as u64).min(elapsed_ns);
-    if check.retention.compacted || check.retention.expires_at_age(age_ns) {
-        u64::MAX
-    } else {
-        check.excess_records()
-    }
+    by_size.saturating_add(if check.retention.expires_at_age(age_ns) { old } else { 0 })
 }
 
 fn merge_streams(parts: &[&QueueEvidence]) -> Streams {

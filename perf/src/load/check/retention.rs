@@ -3,60 +3,106 @@
 //! Nearly every topic has a retention limit, so a limit explains a missing record only if the run reached it.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
 /// Record timestamps come from a cached clock, and the broker compares them with its own.
-const CLOCK_SLACK_MS: u64 = 1_000;
+pub(super) const CLOCK_SLACK_NS: u64 = 1_000_000_000;
 
 /// The cleanup settings of one topic. The default deletes nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct TopicRetention {
     pub(super) compacted: bool,
     time_ms: Option<u64>,
-    /// The fewest records of this run that `retention.bytes` leaves in a partition.
-    kept_records: Option<u64>,
+    bytes: Option<u64>,
+    /// The most that one record of this run adds to the log.
+    record_bytes_max: u64,
+    /// The same for a record of another client. It is 0 if the run created the topic.
+    foreign_bytes_max: u64,
 }
 
 impl TopicRetention {
     /// The settings that [`TopicRetention::new`] reads.
-    pub const CONFIGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+    pub const CONFIGS: [&str; 4] = ["cleanup.policy", "max.message.bytes", "retention.bytes", "retention.ms"];
 
-    /// `record_bytes_max` bounds the growth of the log per record. It is `None` if other data can fill the log.
+    /// `record_bytes_max` bounds the growth of the log per record. Other clients may write to an `existing` topic.
     #[must_use]
-    pub fn new(configs: &HashMap<String, String>, record_bytes_max: Option<u64>) -> TopicRetention {
+    pub fn new(configs: &HashMap<String, String>, record_bytes_max: u64, existing: bool) -> TopicRetention {
         // -1, for no limit, does not parse.
         let limit = |name: &str| configs.get(name)?.parse::<u64>().ok();
         TopicRetention {
             compacted: configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")),
             time_ms: limit("retention.ms"),
-            kept_records: limit("retention.bytes").map(|bytes| record_bytes_max.map_or(0, |max| bytes / max)),
+            bytes: limit("retention.bytes"),
+            record_bytes_max,
+            foreign_bytes_max: if existing { limit("max.message.bytes").unwrap_or(u64::MAX) } else { 0 },
         }
     }
 
     /// Whether `retention.ms` may delete a record of this age. A tenth of the limit allows for clock skew.
     pub(super) fn expires_at_age(self, age_ns: u64) -> bool {
-        self.time_ms.is_some_and(|ms| age_ns / 1_000_000 + CLOCK_SLACK_MS >= ms - ms / 10)
+        self.time_ms.is_some_and(|ms| age_ns.saturating_add(CLOCK_SLACK_NS) / 1_000_000 >= ms - ms / 10)
     }
 
-    /// How many of the records sent to a partition `retention.bytes` may delete.
-    pub(super) fn excess_records(self, sent: u64) -> u64 {
-        self.kept_records.map_or(0, |kept| sent.saturating_sub(kept))
+    /// How precisely the check needs to know when records were sent.
+    pub(super) fn time_resolution_ns(self) -> u64 {
+        self.time_ms.map_or(u64::MAX, |ms| (ms / 20).saturating_mul(1_000_000).max(CLOCK_SLACK_NS))
+    }
+
+    /// The fewest records of this run that `retention.bytes` leaves in a partition to which other clients added
+    /// `foreign` records. Records from before the run do not matter, because they are deleted first.
+    pub(super) fn kept_records(self, foreign: u64) -> Option<u64> {
+        let bytes = self.bytes?.saturating_sub(foreign.saturating_mul(self.foreign_bytes_max));
+        Some(bytes / self.record_bytes_max.max(1))
     }
 }
 
 /// The cleanup settings of all topics of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Retention {
-    /// In the plan's order.
-    pub topics: Vec<TopicRetention>,
-    /// Maps a flat partition index to its topic.
-    pub partitions_per_topic: usize,
+    /// Each topic's first flat partition index and its settings, in ascending order.
+    topics: Vec<(usize, TopicRetention)>,
+    /// The log end offsets before and after the run. They are empty without a size limit, or if unknown.
+    starts: Vec<i64>,
+    pub(super) ends: Vec<i64>,
 }
 
 impl Retention {
+    /// Takes each topic's partition count and settings, and each partition's log end offset before the run.
+    #[must_use]
+    pub fn new(topics: impl IntoIterator<Item = (usize, TopicRetention)>, starts: &[i64]) -> Retention {
+        let (mut retention, mut first) = (Retention::default(), 0);
+        for (partitions, topic) in topics {
+            retention.topics.push((first, topic));
+            first += partitions;
+        }
+        if retention.limits_size() {
+            retention.starts = starts.to_vec();
+        }
+        retention
+    }
+
+    pub(super) fn limits_size(&self) -> bool {
+        self.topics.iter().any(|(_, topic)| topic.bytes.is_some())
+    }
+
+    /// Only one thread of a run has the end offsets.
+    pub(super) fn merge(&mut self, other: Retention) {
+        if self.topics.is_empty() || !other.ends.is_empty() {
+            *self = other;
+        }
+    }
+
     pub(super) fn of(&self, partition: u32) -> TopicRetention {
-        self.topics.get(partition as usize / self.partitions_per_topic.max(1)).copied().unwrap_or_default()
+        let after = self.topics.partition_point(|(first, _)| *first <= partition as usize);
+        self.topics[..after].last().map(|(_, topic)| *topic).unwrap_or_default()
+    }
+
+    /// The offsets that may have been written during the run.
+    pub(super) fn written(&self, partition: u32) -> Range<u64> {
+        let of = |offsets: &[i64]| u64::try_from(*offsets.get(partition as usize)?).ok();
+        of(&self.starts).unwrap_or(0)..of(&self.ends).unwrap_or(u64::MAX)
     }
 }
 
@@ -72,8 +118,8 @@ impl From<LegacyExpiry> for TopicRetention {
     fn from(expiry: LegacyExpiry) -> TopicRetention {
         TopicRetention {
             compacted: matches!(expiry, LegacyExpiry::Superseded),
-            time_ms: None,
-            kept_records: matches!(expiry, LegacyExpiry::FromTheStart).then_some(0),
+            bytes: matches!(expiry, LegacyExpiry::FromTheStart).then_some(0),
+            ..TopicRetention::default()
         }
     }
 }

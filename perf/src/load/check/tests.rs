@@ -207,8 +207,8 @@ const MINUTE_NS: u64 = 60_000_000_000;
 /// One topic with this setting, whose records take at most 100 bytes.
 fn retention(setting: &str) -> Retention {
     let (name, value) = setting.split_once('=').unwrap();
-    let topic = TopicRetention::new(&[(name.to_string(), value.to_string())].into(), Some(100));
-    Retention { topics: vec![topic], partitions_per_topic: 1 }
+    let topic = TopicRetention::new(&[(name.to_string(), value.to_string())].into(), 100, false);
+    Retention::new([(1, topic)], &[0])
 }
 
 #[test]
@@ -388,5 +388,5 @@ fn a_share_group_must_accept_every_record_once() {
             "{middle:?} {end:?}"
         );
     }
-    assert_eq!(queue_verdict(&[], Stalled).lost, 3);
+    assert_eq!(queue_verdict(&[], Stalled).unchecked, 3, "no leader ever responded");
 }

@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use super::backlog::BacklogBound;
 use super::ledger::SentSequences;
 use super::retention::TopicRetention;
 use super::sequence_set::SequenceSet;
@@ -104,6 +105,8 @@ pub(super) struct PartitionCheck<'a> {
     pub(super) sent: &'a BTreeMap<u32, &'a SentSequences>,
     pub(super) scope: Scope,
     pub(super) retention: TopicRetention,
+    /// The offsets that may have been written during the run.
+    pub(super) written: Range<u64>,
     /// Whether `sent` includes the producers of every worker.
     pub(super) has_all_ledgers: bool,
     /// The offset at which the group began.
@@ -113,7 +116,14 @@ pub(super) struct PartitionCheck<'a> {
 }
 
 impl PartitionCheck<'_> {
-    pub(super) fn judge(&self, spans: &[Span], end: ReadEnd) -> DataCheckCounts {
+    /// `retention.bytes` explains up to `by_size` records, and `retention.ms` those that were old at `skipped_ns`.
+    pub(super) fn judge(
+        &self,
+        spans: &[Span],
+        end: ReadEnd,
+        by_size: u64,
+        skipped_ns: u64,
+    ) -> DataCheckCounts {
         let cover = best_cover(spans);
         let mut log = Span::default();
         cover.iter().for_each(|span| log.append(span));
@@ -129,8 +139,8 @@ impl PartitionCheck<'_> {
         let expired = if self.retention.compacted && end != ReadEnd::Stalled {
             missing
         } else {
-            let explained = worst(|span| span.skipped_by_age).saturating_add(self.excess_records());
-            missing.min(worst(|span| span.skipped)).min(explained)
+            let by_age = worst(|span| span.skipped_by_age).min(self.expirable_by_age(&seen, skipped_ns));
+            missing.min(worst(|span| span.skipped)).min(by_age.saturating_add(by_size))
         };
         let without_ledger = seen.iter().filter(|(producer, _)| !self.sent.contains_key(producer));
         DataCheckCounts {
@@ -147,10 +157,31 @@ impl PartitionCheck<'_> {
         }
     }
 
-    /// The most records that `retention.bytes` may have deleted.
-    pub(super) fn excess_records(&self) -> u64 {
-        let sent = self.sent.values().map(|sent| sent.next).fold(0, u64::saturating_add);
-        self.retention.excess_records(if self.has_all_ledgers { sent } else { u64::MAX })
+    /// The most records that `retention.bytes` may have deleted ahead of consumers with these backlogs.
+    pub(super) fn expirable_by_size(&self, mut backlogs: impl Iterator<Item = BacklogBound>) -> u64 {
+        let sum = |of: fn(&SentSequences) -> u64| {
+            self.sent.values().map(|sent| of(sent)).fold(0, u64::saturating_add)
+        };
+        let sent = if self.has_all_ledgers { sum(|sent| sent.next) } else { u64::MAX };
+        let acknowledged = sum(|sent| sent.next.saturating_sub(sent.unsure.count()));
+        let foreign = self.written.end.saturating_sub(self.written.start).saturating_sub(acknowledged);
+        self.retention
+            .kept_records(foreign)
+            .filter(|kept| backlogs.any(|backlog| backlog.up_to(self.written.end) > *kept))
+            .map_or(0, |kept| sent.saturating_sub(kept))
+    }
+
+    /// Counts the acknowledged records that were not read and may have reached `retention.ms` by `now_ns`.
+    pub(super) fn expirable_by_age(&self, seen: &Streams, now_ns: u64) -> u64 {
+        let is_young = |sent_ns: u64| !self.retention.expires_at_age(now_ns.saturating_sub(sent_ns));
+        let mut old = Streams::default();
+        for (producer, sent) in self.sent {
+            let first_young = sent.send_times.iter().find(|(sent_ns, _)| is_young(*sent_ns));
+            old.entry(*producer)
+                .or_default()
+                .insert(0..first_young.map_or(sent.next, |(_, sequence)| *sequence));
+        }
+        self.missing(seen, &old).0
     }
 
     /// The sequences whose place in the log the consumers are known to have passed.

@@ -138,6 +138,12 @@ impl QueueWorker {
         AcceptedRecords { flat, queue, offsets }
     }
 
+    /// Notes that the leader of a partition had no records to deliver.
+    pub(super) fn found_empty(&self, flat: usize, stamp_ns: u64, tally: &mut RunCounters) {
+        let queue = tally.checker.queue(self.group, flat);
+        tally.checker.queue_empty(queue, stamp_ns);
+    }
+
     fn take_release(&mut self) -> bool {
         let credit = self.release_credit + self.settings.release_fraction;
         self.release_credit = credit.fract();

@@ -23,6 +23,8 @@ pub(super) struct ShareFetcher {
     max_records: i32,
     session: ShareSession,
     acknowledgements: Acknowledgements,
+    /// The partitions of the request in flight. The response may omit those with neither records nor an error.
+    requested: Vec<PartitionId>,
     /// The records of the previous response.
     accepted: BTreeMap<PartitionId, AcceptedRecords>,
     /// The earliest time at which their locks can expire.
@@ -81,6 +83,8 @@ impl ShareFetcher {
         if wanted.is_empty() && !self.holds_records() {
             return Ok(false);
         }
+        self.requested.clear();
+        self.requested.extend(&wanted);
         let request = share_fetch::Request {
             max_wait_ms: FETCH_WAIT_MS,
             max_bytes: run.plan.fetch_bytes as i32,
@@ -136,6 +140,15 @@ impl ShareFetcher {
             tally.recorder.request_latency(records.flat, LatencyKind::Fetch, sent_ns, sent_ns, received_ns);
             self.paused_until_ns = Some(worker.free_ns());
             self.locked_until_ns = sent_ns + response.acquisition_lock_timeout_ms.max(0) as u64 * 1_000_000;
+        } else {
+            let failed: BTreeSet<_> = partitions(&response)
+                .filter(|(_, data)| data.error_code.is_err())
+                .map(|(id, _)| id)
+                .collect();
+            let served = self.requested.iter().filter(|id| !failed.contains(*id));
+            for flat in served.filter_map(|id| flat_index(*id, run)) {
+                worker.found_empty(flat, run.stamp_ns(received_ns), tally);
+            }
         }
         Ok(())
     }
