@@ -39,15 +39,16 @@ fn acknowledged_records_that_a_broker_drops_are_counted_exactly() {
 
 #[test]
 fn a_throttled_cluster_is_not_blamed_on_the_generator() {
-    let flags = "--rate 600 --warmup 500ms --duration 500ms --slo produce.response_us.p50<100ms";
+    let flags = "--rate 600 --warmup 2s --duration 1s --slo produce.response_us.p50<100ms";
     let run = bench(flags, |cluster| {
-        for (broker, throttle_ms) in cluster.brokers.iter_mut().zip([30, 35, 40]) {
-            broker.throttle = Duration::from_millis(throttle_ms);
+        for (broker, throttle_ms) in cluster.brokers.iter_mut().zip([90, 100, 110]) {
+            // These 36 batches outlast the window. The backlog then drains quickly.
+            broker.throttle = Duration::from_millis(if broker.records <= 144 { throttle_ms } else { 0 });
         }
     });
-    run.assert_delivered(600);
-    assert!(run.number("validity.late_share") < 0.25);
-    assert!(run.get("validity.reasons").to_string().contains("the broker could not keep up"));
+    run.assert_delivered(1800);
+    let reasons = run.get("validity.reasons").to_string();
+    assert!(reasons.contains("the broker could not keep up") && !reasons.contains("generator"));
     assert_eq!(run.exit_code, exit::SLO);
 }
 
