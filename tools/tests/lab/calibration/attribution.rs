@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::run::{Run, bench};
 use super::state::{ClusterState, Health};
 
-/// Schedules one record per partition every 10 ms.
-const STEADY: &str = "--rate 300 --warmup 0s --duration 2s";
-const SCHEDULED: u64 = 600;
+/// Schedules one record per partition every 10 ms. The window outlasts every fault, because later events are not marked.
+const STEADY: &str = "--rate 300 --warmup 0s --duration 4s";
+const SCHEDULED: u64 = 1200;
 
 const VICTIM: usize = 2;
 
@@ -76,8 +76,8 @@ fn a_stalled_broker_does_not_stop_the_others_and_all_its_delayed_records_count()
         run.assert_delivered(SCHEDULED);
         assert!(run.get("failover").is_null());
         run.assert_at_least("per_broker.2.produce.response_us.max", FAULT_MS_MIN * 1e3);
-        // A tenth of the victim's records is scheduled in the stall's first 200 ms, but only five requests are in flight.
-        run.assert_at_least("per_broker.2.produce.response_us.p90", (FAULT_MS_MIN - 200.0) * 1e3);
+        // A tenth of the victim's records is scheduled in the stall's first 400 ms, but only five requests are in flight.
+        run.assert_at_least("per_broker.2.produce.response_us.p90", (FAULT_MS_MIN - 400.0) * 1e3);
         assert_eq!(
             [run.get("slowest_partitions.0.partition"), run.get("slowest_partitions.0.broker")],
             [VICTIM; 2]
