@@ -88,6 +88,11 @@ impl Accumulator {
         self.first(self.order.0.get(node)?.first()?.1)
     }
 
+    /// Whether a batch that was ready at `now_ns` is waiting for its broker.
+    pub(super) fn has_backlog(&self, now_ns: u64) -> bool {
+        self.order.0.iter().filter_map(BTreeSet::first).any(|(ready_ns, _)| *ready_ns <= now_ns)
+    }
+
     /// Lets `append` change the partition's open batch. Returns `None` if there is none.
     pub(super) fn fill<R>(&mut self, partition: usize, append: impl FnOnce(&mut Batch) -> R) -> Option<R> {
         let queue = self.queues.get_mut(&partition)?;

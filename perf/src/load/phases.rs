@@ -211,10 +211,17 @@ impl<'a> LoadPhases<'a> {
                 self.add_consumers(Role::CatchUp, 1, plan.catch_up)?;
             }
             // Waiting for the end with nothing left to send would be measured as low throughput.
-            if now >= end_ns || self.event_loop.stopped() || self.is_budget_spent() {
+            if now >= end_ns || self.event_loop.stopped() || self.is_budget_sent(now) {
                 return Ok(now.min(end_ns));
             }
         }
+    }
+
+    /// Records count against the budget when they are buffered, which can be long before a slow broker takes them.
+    fn is_budget_sent(&self, now_ns: u64) -> bool {
+        let has_backlog = |producer: &Producer| producer.way.buffer.has_backlog(now_ns);
+        self.event_loop.signals.worker_budget_spent.load(Ordering::Relaxed)
+            || (self.budget.has_spent(1.0) && !self.event_loop.producers.iter().any(has_backlog))
     }
 
     fn is_budget_spent(&self) -> bool {
