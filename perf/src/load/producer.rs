@@ -390,6 +390,9 @@ impl Producer {
             }
             let partition = traffic.partition;
             let batch = self.full_batch(run, tally, partition, now_ns);
+            if let Some(traffic) = &mut self.writer.traffic {
+                traffic.end_closed_batch();
+            }
             self.way.queue(run, batch);
             if let Some(node) = run.leaders.of(partition) {
                 self.drain(run, tally, node, SendRule::Ready { flush_ns: now_ns }, now_ns)?;

@@ -130,6 +130,14 @@ impl Traffic {
         self.topic.profile.batch_records.is_some()
     }
 
+    /// Draws the partition of a closed loop's next batch. Using every n-th record's partition instead would, for some
+    /// batch lengths, stay on one broker for hundreds of batches.
+    pub(super) fn end_closed_batch(&mut self) {
+        if self.topic.profile.batch_records.is_none() {
+            self.partition = self.first_partition + self.topic.partition_at(self.batch_positions.next());
+        }
+    }
+
     /// Whether the next record belongs to the same batch as the previous one.
     pub(super) fn is_within_batch(&self) -> bool {
         self.batch_filled > 0
@@ -156,5 +164,48 @@ impl Traffic {
 
     pub(super) fn codec(&self) -> Codec {
         self.topic.profile.codec
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::load::plan::Sizes;
+    use crate::load::profile::Distribution;
+
+    #[test]
+    fn a_closed_loop_spreads_batches_of_any_length() {
+        let profile = TopicProfile {
+            partitions: 3,
+            weight: 1.0,
+            partition_weights: Vec::new(),
+            producers: 1,
+            sizes: Distribution::new(Sizes { min: 100, max: 100 }, Vec::new()),
+            batch_records: None,
+            codec: Codec::None,
+            random_share: None,
+        };
+        let mut traffic = Traffic {
+            thread: Rc::default(),
+            topic: Rc::new(TopicTables { profile, filler: None, cumulative_weights: Vec::new() }),
+            first_partition: 0,
+            rate_share: 1.0,
+            records: 0,
+            partition: 0,
+            batch_records: 1,
+            batch_filled: 0,
+            partition_positions: EvenSequence::root_two(0),
+            batch_positions: EvenSequence::golden(0),
+        };
+        for records in 1..200 {
+            let partitions = [(); 8].map(|()| {
+                assert!(!(0..records).any(|_| traffic.take_record()));
+                traffic.end_closed_batch();
+                traffic.partition
+            });
+            assert_eq!(BTreeSet::from(partitions).len(), 3, "batches of {records}");
+        }
     }
 }
