@@ -31,8 +31,10 @@ const LOAD_SETTINGS: [(&str, &str); 7] = [
     ("group-per-topic", "false"),
 ];
 
-/// Fields of `report.load` that do not change the offered load.
-const IGNORED_LOAD_FIELDS: [&str; 4] = ["seed", "buffer_bytes", "request_timeout_ms", "delivery_timeout_ms"];
+/// Present if the producers had a buffer and a sticky partitioner.
+const BUFFER_MEMORY: &str = "load.buffer-memory";
+const PARTITIONER_WARNING: &str = "the producers' partitioner and buffering differ (earlier releases changed partition with \
+    every batch and had no buffer), which affects latency on a cluster, so repeat the older runs";
 
 /// The ways in which runs are not comparable, as phrases.
 #[derive(Debug, Default)]
@@ -84,7 +86,23 @@ pub fn mismatches(runs: &[&Run]) -> Mismatches {
     for (name, values) in differing_fields(&reports().map(setup_fields).collect::<Vec<_>>()) {
         found.add(true, Some(format!("the setup differs in {name} ({values})")));
     }
+    let affected = reports().filter(|report| depends_on_partitioner(report));
+    let buffered: BTreeSet<_> = affected.map(|report| report.setting(BUFFER_MEMORY).is_some()).collect();
+    found.add(true, (buffered.len() > 1).then(|| PARTITIONER_WARNING.to_string()));
     found
+}
+
+/// Whether the run sent records without keys to several brokers in an open loop.
+fn depends_on_partitioner(report: &RunReport) -> bool {
+    report.load.keys == 0
+        && report.load.arrivals.records_per_s().is_some()
+        && !report.setting("load.mode").is_some_and(|mode| mode.starts_with("fetch"))
+        && cluster_size(report).is_some_and(|brokers| brokers > 1)
+}
+
+fn cluster_size(report: &RunReport) -> Option<i64> {
+    let remote = report.remote.as_ref().map(|cluster| cluster.brokers.len() as i64);
+    remote.or(report.cluster.as_ref().map(|cluster| cluster.brokers.into()))
 }
 
 /// Whether the disk in the report's `machine` is the broker's.
@@ -122,8 +140,6 @@ pub(super) fn series_key(report: &RunReport) -> BTreeMap<String, String> {
 /// The size of the generator and of the cluster, as far as the report has them.
 pub(super) fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
     let (local, remote) = (report.cluster.as_ref(), report.remote.as_ref());
-    let brokers =
-        remote.map(|cluster| cluster.brokers.len() as i64).or(local.map(|cluster| cluster.brokers.into()));
     let replicas = remote
         .and_then(|cluster| cluster.topic.replication_factor)
         .or(local.map(|cluster| cluster.replicas.into()));
@@ -132,7 +148,7 @@ pub(super) fn setup_fields(report: &RunReport) -> BTreeMap<String, String> {
         ("generator threads", Some(report.generator.threads.len().max(1) as i64)),
         ("--at commands", Some(report.faults.as_ref().map_or(0, |faults| faults.commands.len() as i64))),
         ("workers", Some(report.generator.workers.len().max(1) as i64)),
-        ("brokers", brokers.or(single_broker)),
+        ("brokers", cluster_size(report).or(single_broker)),
         ("replication factor", replicas.or(single_broker)),
         ("min.insync.replicas", remote.and_then(|cluster| cluster.topic.min_insync_replicas)),
     ];
@@ -201,7 +217,7 @@ fn load_fields(report: &RunReport) -> BTreeMap<String, String> {
             }
         }
     }
-    out.retain(|name, _| !IGNORED_LOAD_FIELDS.contains(&name.as_str()));
+    out.remove("seed");
     if let Some(max) = load.max_records_per_s {
         out.remove("max_records_per_s");
         let planned = out.iter().find(|(name, _)| name.ends_with("records_per_s"));
@@ -314,7 +330,7 @@ pub(super) fn facts(runs: &[Run]) -> BTreeMap<String, BTreeSet<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::data::{Acks, Setting};
+    use crate::report::data::{Acks, Arrivals, Setting};
     use crate::report::remote::RemoteCluster;
     use crate::report::sample;
 
@@ -352,6 +368,24 @@ mod tests {
         assert_eq!(series_key(&old.document), series_key(&io_uring.document));
         let found = mismatches(&[&old, &epoll]);
         assert!(found.blocking.is_empty() && found.tolerated[0].contains("I/O backend"), "{found:?}");
+    }
+
+    #[test]
+    fn another_partitioner_only_warns_and_only_where_it_matters() {
+        let (open, closed) = (Arrivals::Fixed { records_per_s: 100.0 }, Arrivals::Closed { depth: 1 });
+        for (brokers, keys, arrivals, warns) in
+            [(3, 0, open, true), (1, 0, open, false), (3, 9, open, false), (3, 0, closed, false)]
+        {
+            let [old, new] = [sample::run(7), run_with(BUFFER_MEMORY, "32MiB")].map(|mut run| {
+                (run.document.load.keys, run.document.load.arrivals) = (keys, arrivals);
+                run.document.remote.get_or_insert_default().brokers.resize_with(brokers, Default::default);
+                run
+            });
+            let found = mismatches(&[&old, &new]);
+            assert_eq!(found.tolerated, Vec::from_iter(warns.then_some(PARTITIONER_WARNING)));
+            assert!(found.blocking.is_empty() && mismatches(&[&new, &new]).tolerated.is_empty());
+            assert_eq!(series_key(&old.document), series_key(&new.document));
+        }
     }
 
     #[test]
