@@ -23,6 +23,9 @@ use super::run::{RunContext, RunCounters};
 use super::sequencer::Sequencer;
 use super::socket::{Socket, SocketError};
 
+/// A broker whose request is abandoned after this long is marked as unavailable, although the request has not timed out.
+const SILENCE_MIN: Duration = Duration::from_secs(5);
+
 /// One producer's connections and unacknowledged batches.
 #[derive(Debug)]
 pub(super) struct Delivery {
@@ -144,7 +147,7 @@ impl Delivery {
         let Some(link) = &mut self.links[node] else { return Ok(()) };
         if link.deadline_ns(run) <= now_ns {
             link.timed_out_ns = now_ns;
-            tally.lose_broker(run, node);
+            tally.lose_broker(node, link.unanswered_since_ns().unwrap_or(now_ns));
         }
         let Some(oldest) = link.inflight.front().filter(|_| link.timed_out_ns > 0) else { return Ok(()) };
         let batch = &oldest.batches[0];
@@ -287,6 +290,7 @@ impl Delivery {
         }
         let Some(link) = self.links[node].take() else { return Ok(()) };
         let now_ns = now_ns();
+        tally.lose_broker(node, link.unanswered_since_ns().unwrap_or(now_ns));
         for batch in link.inflight.into_iter().flat_map(|request| request.batches) {
             if run.plan.idempotence {
                 self.queue(run, batch);
@@ -295,7 +299,6 @@ impl Delivery {
             }
         }
         self.release_held(run, link.held, now_ns);
-        tally.lose_broker(run, node);
         Ok(())
     }
 
@@ -383,7 +386,7 @@ impl Delivery {
                 .first(batch.partition)
                 .is_some_and(|first| first.first_sequence < batch.first_sequence);
         if run.leaders.are_several() && code.is_retriable() {
-            tally.strays.push((batch.partition, node));
+            tally.strays.push((batch.partition, node, batch.sent_ns));
         }
         if self.transactional_id.is_some() {
             if !follows_retry && !is_passing(code) {
@@ -417,6 +420,17 @@ impl Delivery {
 
     /// Gives up all unacknowledged batches.
     pub(super) fn abandon(&mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64) {
+        let partitions = run.plan.producer_partitions(self.producer);
+        let silence_ns = SILENCE_MIN.min(run.plan.answers_max).as_nanos() as u64;
+        for node in 0..self.links.len() {
+            if let Some(since_ns) = self.link(node).and_then(ProduceConnection::unanswered_since_ns)
+                && since_ns + silence_ns <= now_ns
+            {
+                for partition in run.leaders.led_within(node, &partitions) {
+                    tally.recorder.leader_silent(*partition, since_ns);
+                }
+            }
+        }
         let requests = self.links.iter_mut().flatten().flat_map(|link| link.inflight.drain(..));
         for batch in self.buffer.take_all().chain(requests.flat_map(|request| request.batches)) {
             give_up(batch, self.producer, run, now_ns, tally);

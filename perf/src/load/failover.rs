@@ -13,18 +13,16 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 impl EventLoop<'_> {
     /// Whether clients are waiting for a leader or a connection.
     pub(super) fn is_failing_over(&self) -> bool {
-        !self.tally.strays.is_empty() || self.missing_since_ns.is_some() || !self.connecting.is_empty()
+        !self.tally.strays.is_empty()
+            || !self.tally.failed_brokers.is_empty()
+            || self.missing_since_ns.is_some()
+            || !self.connecting.is_empty()
     }
 
     /// Forgets failed leaders, and refreshes metadata until every partition has one again. Never blocks.
     pub(super) fn find_leaders(&mut self, now_ns: u64) -> Result<(), LoadError> {
         self.poll_connections(now_ns)?;
-        if !self.tally.strays.is_empty() {
-            self.tally.strays.drain(..).for_each(|(partition, node)| self.run.leaders.lose(partition, node));
-            self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
-            self.refresh.on_leader_lost(now_ns);
-            self.wake_all();
-        }
+        self.forget_failed_leaders(now_ns);
         let mut since_ns = self.missing_since_ns.unwrap_or(now_ns);
         while let Some((node, result)) = self.refresh.take_result() {
             match result {
@@ -46,6 +44,25 @@ impl EventLoop<'_> {
             self.refresh.request(&self.run, now_ns)?;
         }
         Ok(())
+    }
+
+    fn forget_failed_leaders(&mut self, now_ns: u64) {
+        let (leaders, tally) = (&mut self.run.leaders, &mut self.tally);
+        for (node, since_ns) in std::mem::take(&mut tally.failed_brokers) {
+            tally.strays.extend(leaders.led(node).iter().map(|partition| (*partition, node, since_ns)));
+        }
+        if tally.strays.is_empty() {
+            return;
+        }
+        for (partition, node, since_ns) in tally.strays.drain(..) {
+            if leaders.of(partition) == Some(node) {
+                tally.recorder.leader_silent(partition, since_ns.min(now_ns));
+                leaders.lose(partition, node);
+            }
+        }
+        tally.recorder.observe_leaders(leaders, now_ns);
+        self.refresh.on_leader_lost(now_ns);
+        self.wake_all();
     }
 
     /// Opens missing connections. In a cluster, that happens in the background.
@@ -81,9 +98,9 @@ impl EventLoop<'_> {
                 }
                 Some(Err(_)) => {
                     self.connecting.remove(&node);
-                    self.tally.lose_broker(&self.run, node);
+                    self.tally.lose_broker(node, now_ns);
                 }
-                None if pending.take_overdue(now_ns) => self.tally.lose_broker(&self.run, node),
+                None if pending.take_overdue(now_ns) => self.tally.lose_broker(node, now_ns),
                 None => {}
             }
         }

@@ -12,8 +12,18 @@ struct Leadership {
     /// The leader before `changed_ns`.
     previous: i32,
     changed_ns: u64,
-    /// Set while the partition has no leader.
+    /// When the leader was last found, after a change or an outage.
+    found_ns: u64,
+    /// The start of a failure that has not ended.
     lost_ns: Option<u64>,
+    /// Whether the last observation had no leader.
+    is_missing: bool,
+}
+
+impl Leadership {
+    fn new(leader: i32, previous: i32, changed_ns: u64) -> Leadership {
+        Leadership { leader, previous, changed_ns, found_ns: changed_ns, lost_ns: None, is_missing: false }
+    }
 }
 
 /// The last two leaders of each flat partition, by node ID.
@@ -27,6 +37,12 @@ impl LeaderHistory {
         if at_ns < known.changed_ns { known.previous } else { known.leader }
     }
 
+    /// Dates a leader's failure from the request that it did not serve, because a timeout notices it much later.
+    pub(super) fn silent_since(&mut self, partition: usize, since_ns: u64) {
+        let known = &mut self.0[partition];
+        known.lost_ns = Some(since_ns.max(known.found_ns).min(known.lost_ns.unwrap_or(u64::MAX)));
+    }
+
     /// Takes the current leader of every partition, and returns the events that have ended.
     pub(super) fn observe(
         &mut self,
@@ -37,24 +53,27 @@ impl LeaderHistory {
         for (partition, current) in leaders.enumerate() {
             if partition == self.0.len() {
                 let leader = current.unwrap_or(NO_LEADER);
-                self.0.push(Leadership { leader, previous: leader, changed_ns: 0, lost_ns: None });
+                self.0.push(Leadership::new(leader, leader, 0));
             }
             let known = &mut self.0[partition];
             match current {
-                None => known.lost_ns = known.lost_ns.or(Some(now_ns)),
+                None => (known.lost_ns, known.is_missing) = (known.lost_ns.or(Some(now_ns)), true),
                 Some(leader) if leader == known.leader => {
-                    ended.extend(known.lost_ns.take().map(|lost_ns| (lost_ns, leader, None)));
+                    if std::mem::take(&mut known.is_missing) {
+                        ended.extend(known.lost_ns.take().map(|lost_ns| (lost_ns, leader, None)));
+                        known.found_ns = now_ns;
+                    }
                 }
                 Some(leader) => {
                     ended.push((known.lost_ns.unwrap_or(now_ns), known.leader, Some(leader)));
-                    *known = Leadership { leader, previous: known.leader, changed_ns: now_ns, lost_ns: None };
+                    *known = Leadership::new(leader, known.leader, now_ns);
                 }
             }
         }
         events(ended, now_ns)
     }
 
-    /// The event for partitions that still have no leader, if there are any.
+    /// The event for partitions whose leader is still missing or silent, if there are any.
     pub(super) fn unresolved(&self, now_ns: u64) -> Vec<ClusterEvent> {
         events(self.0.iter().filter_map(|known| Some((known.lost_ns?, known.leader, None))), now_ns)
     }
@@ -99,5 +118,17 @@ mod tests {
         );
         assert_eq!(brief(history.unresolved(50)), [(LeaderUnavailable, 10..50, 1, vec![3], vec![])]);
         assert_eq!([5, 29, 30].map(|at_ns| history.leader_at(1, at_ns)), [1, 1, 4]);
+    }
+
+    #[test]
+    fn a_retry_does_not_date_a_failure_before_the_leader_took_over() {
+        let mut history = LeaderHistory::default();
+        history.observe([Some(1)].into_iter(), 0);
+        let starts = [(2, 30), (2, 60), (3, 90)].map(|(leader, now_ns)| {
+            history.silent_since(0, 5);
+            history.observe([None].into_iter(), now_ns - 1);
+            history.observe([Some(leader)].into_iter(), now_ns)[0].time_ns.start
+        });
+        assert_eq!(starts, [5, 30, 60]);
     }
 }

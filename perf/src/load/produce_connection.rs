@@ -64,12 +64,16 @@ impl ProduceConnection {
         }
     }
 
+    /// Since when the broker has owed a response.
+    pub(super) fn unanswered_since_ns(&self) -> Option<u64> {
+        self.inflight.front().map(|oldest| oldest.sent_ns.max(self.backoff_until_ns))
+    }
+
     /// When the oldest request times out. It never does with a single broker, where there is no other leader to find.
     pub(super) fn deadline_ns(&self, run: &RunContext) -> u64 {
-        match self.inflight.front() {
-            Some(oldest) if run.leaders.are_several() => {
-                oldest.sent_ns.max(self.timed_out_ns).max(self.backoff_until_ns)
-                    + run.plan.limits.request_timeout_ns()
+        match self.unanswered_since_ns() {
+            Some(since_ns) if run.leaders.are_several() => {
+                since_ns.max(self.timed_out_ns) + run.plan.limits.request_timeout_ns()
             }
             _ => u64::MAX,
         }

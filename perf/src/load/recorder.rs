@@ -150,6 +150,11 @@ impl Recorder {
         }
     }
 
+    /// See [`LeaderHistory::silent_since`].
+    pub(super) fn leader_silent(&mut self, partition: usize, since_ns: u64) {
+        self.leaders.silent_since(partition, since_ns);
+    }
+
     /// Notes that a group member got a new assignment, whose partitions were not read since `paused_ns`.
     pub(super) fn rebalanced(&mut self, paused_ns: u64, now_ns: u64) {
         self.events.record(ClusterEvent::rebalance(paused_ns.min(now_ns)..now_ns), &self.window);

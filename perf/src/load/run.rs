@@ -160,8 +160,10 @@ pub(super) struct RunCounters {
     pub(super) unanswered: u64,
     /// Requests and records refused, by error code.
     pub(super) errors: BTreeMap<i16, u64>,
-    /// Partitions whose leader rejected a request or disconnected, with that broker's index.
-    pub(super) strays: Vec<(usize, usize)>,
+    /// Partitions whose leader rejected a request, with that broker's index and the time since which it owed a response.
+    pub(super) strays: Vec<(usize, usize, u64)>,
+    /// The same index and time for brokers that disconnected or timed out.
+    pub(super) failed_brokers: BTreeMap<usize, u64>,
     /// Partitions that lost their leader under load, and the longest time that a batch of each waited for a response, ns.
     pub(super) waits: BTreeMap<usize, u64>,
     /// The longest wait of a batch that was given up.
@@ -197,6 +199,7 @@ impl RunCounters {
             unanswered: 0,
             errors: BTreeMap::new(),
             strays: Vec::new(),
+            failed_brokers: BTreeMap::new(),
             waits: BTreeMap::new(),
             abandoned_wait_ns: 0,
             window: u64::MAX..u64::MAX,
@@ -267,9 +270,10 @@ impl RunCounters {
         *longest = ns.max(*longest);
     }
 
-    /// Has the event loop look for new leaders of all partitions of a broker.
-    pub(super) fn lose_broker(&mut self, run: &RunContext, node: usize) {
-        self.strays.extend(run.leaders.led(node).iter().map(|partition| (*partition, node)));
+    /// Has the event loop look for new leaders of all partitions of a broker that has owed a response since `since_ns`.
+    pub(super) fn lose_broker(&mut self, node: usize, since_ns: u64) {
+        let earliest_ns = self.failed_brokers.entry(node).or_insert(since_ns);
+        *earliest_ns = since_ns.min(*earliest_ns);
     }
 
     /// A request of a transaction is sent again.

@@ -22,6 +22,11 @@ const READ_BACK_PARTITIONS: usize = 32;
 pub(super) const NOT_REQUESTED: LoadError =
     LoadError::Unexpected { what: "a partition that was not requested" };
 
+/// When a broker owes the response to a fetch, even if it has no records.
+pub(super) fn response_due_ns(sent_ns: u64) -> u64 {
+    sent_ns + FETCH_WAIT_MS as u64 * 1_000_000
+}
+
 #[derive(Debug)]
 struct InFlight {
     api: ApiKey,

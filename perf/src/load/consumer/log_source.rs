@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use wire::Writer;
 
 use super::assignment::{ConsumerAssignment, Role};
-use super::fetcher::Fetcher;
+use super::fetcher::{Fetcher, response_due_ns};
 use super::source::RecordSource;
 use crate::load::check::Checker;
 use crate::load::group::member::Member;
@@ -136,6 +136,7 @@ impl RecordSource for LogSource {
         tally: &mut RunCounters,
     ) -> Result<(), LoadError> {
         let fetcher = self.fetchers.get_mut(&node).expect("the node is connected");
+        let due_ns = fetcher.sent_ns().map_or(u64::MAX, response_due_ns);
         let read_before = tally.checker.records_read();
         let effects = fetcher.receive(frame, &mut self.positions, run, tally)?;
         if let Some(member) = self.member.as_mut().filter(|_| effects.advanced) {
@@ -143,7 +144,7 @@ impl RecordSource for LogSource {
         }
         for handle in effects.moved {
             self.positions.unroute(handle);
-            tally.strays.push((handle.0, node));
+            tally.strays.push((handle.0, node, due_ns));
         }
         self.truncated.extend(effects.truncated);
         Ok(())

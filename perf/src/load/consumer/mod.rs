@@ -214,8 +214,8 @@ impl Consumer {
             return Err(error);
         }
         if self.connections[node].take().is_some() {
+            tally.lose_broker(node, self.source.sent_ns(node).map_or(u64::MAX, fetcher::response_due_ns));
             self.source.on_disconnect(node, tally);
-            tally.lose_broker(run, node);
         }
         Ok(())
     }

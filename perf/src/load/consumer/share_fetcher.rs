@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire::{ApiKey, ErrorCode, Message, Reader, RequestHeader, ResponseHeader, Writer, share_fetch};
 
-use super::fetcher::{FETCH_WAIT_MS, NOT_REQUESTED, failure};
+use super::fetcher::{FETCH_WAIT_MS, NOT_REQUESTED, failure, response_due_ns};
 use super::queue_worker::{AcceptedRecords, QueueWorker};
 use crate::load::LoadError;
 use crate::load::check::Acceptance;
@@ -128,7 +128,7 @@ impl ShareFetcher {
             if data.error_code.is_err() {
                 self.back_off(data.error_code, received_ns, tally)?;
                 if has_moved(data.error_code) && run.leaders.are_several() {
-                    tally.strays.push((flat, self.node));
+                    tally.strays.push((flat, self.node, response_due_ns(sent_ns)));
                 }
             } else if !data.acquired_records.is_empty() {
                 let records =

@@ -43,6 +43,25 @@ fn elect_new_leaders(cluster: &Cluster) {
     brokers.taken = MEANWHILE;
 }
 
+/// Whether an event of this kind names the victim as the former leader.
+fn is_marked(outcome: &Outcome, kind: ClusterEventKind) -> bool {
+    outcome.events.iter().any(|event| event.kind == kind && event.from.contains(&(VICTIM as i32 + 1)))
+}
+
+#[test]
+fn a_request_that_times_out_after_the_window_marks_the_leader_change() {
+    let outcome = silence(
+        |plan| (plan.limits.request_timeout, plan.answers_max) = (2 * plan.duration, Duration::MAX),
+        |cluster, progress| {
+            if progress.phase == Phase::Drain {
+                elect_new_leaders(cluster);
+            }
+            false
+        },
+    );
+    assert!(is_marked(&outcome, ClusterEventKind::LeaderChange), "{:?}", outcome.events);
+}
+
 #[test]
 fn the_other_brokers_keep_their_load_and_abandoned_requests_count_in_the_pause() {
     let outcome = silence(
@@ -56,6 +75,7 @@ fn the_other_brokers_keep_their_load_and_abandoned_requests_count_in_the_pause()
     );
     assert!(outcome.records_acked > outcome.records_planned / 2, "{}", outcome.records_acked);
     assert_eq!(outcome.records_acked + outcome.unanswered, outcome.records_sent);
+    assert!(is_marked(&outcome, ClusterEventKind::LeaderChange), "{:?}", outcome.events);
     let failover = outcome.failover.expect("the read-back finds new leaders");
     assert!(failover.pause >= Duration::from_secs(1) && failover.lost == Some(0), "{failover:?}");
 }
@@ -66,6 +86,7 @@ fn records_beyond_a_full_buffer_wait_in_the_schedule_and_are_timed() {
     assert!(outcome.records_sent < outcome.records_planned, "{}", outcome.records_sent);
     let response = outcome.measured.latency.of(LatencyKind::Response).expect("samples");
     assert_eq!(response.len(), outcome.records_planned);
+    assert!(is_marked(&outcome, ClusterEventKind::LeaderUnavailable), "{:?}", outcome.events);
 }
 
 #[test]
