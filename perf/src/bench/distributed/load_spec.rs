@@ -65,6 +65,8 @@ mod tests {
     fn a_worker_resolves_the_same_plan_as_the_coordinator() {
         let unusual = [
             "promise = 'durable'\nrelaxed = 7",
+            "[[topic-profile]]\npartition-weights = [5, 0.5]\nproducers = 3\nrecord-size = '100:1,200..300:0.25'\n\
+             batch-records = '1:3,10..20:1'\ncompression = 'lz4'\nrandom-share = 0.333\n[[topic-profile]]\nweight = 0",
             "linger = '1234us'\nbatch-size = 12345\nrandom-share = '33.3%'\nrate = 0.7",
             "topic = '-a'\n[topic-config]\nx = \"$(a) 'b',c=d\"",
         ];
