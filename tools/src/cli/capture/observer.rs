@@ -253,10 +253,9 @@ impl<'a> Observer<'a> {
     }
 
     fn find_compacted(&mut self) -> Result<(), ClientError> {
-        const TOPIC_RESOURCE: i8 = 2;
         const POLICY: &str = "cleanup.policy";
         let resources = self.metadata.iter().map(|topic| describe_configs::Resource {
-            resource_type: TOPIC_RESOURCE,
+            resource_type: describe_configs::RESOURCE_TOPIC,
             resource_name: &topic.name,
             configuration_keys: Some(vec![POLICY]),
         });
