@@ -61,7 +61,6 @@ impl EventLoop<'_> {
             }
         }
         tally.recorder.observe_leaders(leaders, now_ns);
-        self.refresh.on_leader_lost(now_ns);
         self.wake_all();
     }
 

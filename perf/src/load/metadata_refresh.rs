@@ -14,6 +14,9 @@ use super::topics::TopicsView;
 const BACKOFF_MIN_NS: u64 = 5_000_000;
 const BACKOFF_MAX_NS: u64 = 100_000_000;
 
+/// An outage is over once no metadata was needed for this long.
+const OUTAGE_GAP_NS: u64 = 1_000_000_000;
+
 /// How long a broker may take to respond before the next one is asked too.
 const HEDGE_NS: u64 = 50_000_000;
 
@@ -28,7 +31,7 @@ pub(super) struct MetadataRefresh {
     pending: BTreeMap<usize, u64>,
     /// The broker that was last asked in rotation.
     turn: usize,
-    /// When a leader was last lost.
+    /// When the current outage began.
     lost_ns: u64,
     next_round_ns: u64,
 }
@@ -43,18 +46,22 @@ impl MetadataRefresh {
         !self.pending.is_empty()
     }
 
-    /// Restarts the backoff.
-    pub(super) fn on_leader_lost(&mut self, now_ns: u64) {
-        self.lost_ns = now_ns;
-        self.next_round_ns = self.next_round_ns.min(now_ns + BACKOFF_MIN_NS);
+    /// Whether a round is due. A lasting error such as NOT_ENOUGH_REPLICAS loses and finds the same leader in every round,
+    /// so the backoff restarts only after a gap.
+    fn take_due_round(&mut self, now_ns: u64) -> bool {
+        let Some(gap_ns) = now_ns.checked_sub(self.next_round_ns) else { return false };
+        if gap_ns >= OUTAGE_GAP_NS {
+            self.lost_ns = now_ns;
+        }
+        self.next_round_ns = now_ns + ((now_ns - self.lost_ns) / 100).clamp(BACKOFF_MIN_NS, BACKOFF_MAX_NS);
+        true
     }
 
     /// If a round is due, asks the next broker in rotation, and those that must respond before they count as leaders.
     pub(super) fn request(&mut self, run: &RunContext, now_ns: u64) -> io::Result<()> {
-        if now_ns < self.next_round_ns {
+        if !self.take_due_round(now_ns) {
             return Ok(());
         }
-        self.next_round_ns = now_ns + ((now_ns - self.lost_ns) / 100).clamp(BACKOFF_MIN_NS, BACKOFF_MAX_NS);
         let round = self.begin_round(run.leaders.nodes(), run.leaders.unconfirmed(), now_ns);
         round.into_iter().try_for_each(|node| self.ask(run, node))
     }
@@ -100,6 +107,16 @@ impl MetadataRefresh {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_backoff_grows_during_an_outage_and_restarts_after_it() {
+        let mut refresh = MetadataRefresh::new();
+        let mut rounds =
+            |ms: std::ops::Range<u64>| ms.filter(|ms| refresh.take_due_round(ms * 1_000_000)).count();
+        assert_eq!(rounds(10_000..10_100), 20);
+        rounds(10_100..30_000);
+        assert_eq!((rounds(30_000..31_000), rounds(33_000..33_100)), (10, 20));
+    }
 
     #[test]
     fn neither_a_dead_nor_a_silent_broker_holds_up_the_rotation() {
