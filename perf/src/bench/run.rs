@@ -32,7 +32,7 @@ pub fn run_default() -> anyhow::Result<u8> {
 fn run_and_conclude(args: &BenchArgs, conclude: fn(&Run, u8) -> (String, u8)) -> anyhow::Result<u8> {
     let mut session = BenchSession::open(args)?;
     let settled = session.settle(&args.knobs, None)?;
-    faults::check(&args.commands, &settled.plan)?;
+    faults::check(&args.commands, &settled.plan, &settled.slos)?;
     let around = RunFloors::before(args, &settled.plan, &session.broker_cpus(&settled))?;
     session.start(&settled)?;
     session.header(&settled);

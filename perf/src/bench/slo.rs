@@ -14,6 +14,7 @@ use super::workload::nearest;
 use crate::load::Outcome;
 use crate::report::Run;
 use crate::report::data::{CheckVerdict, SloResult};
+use crate::report::faults::Faults;
 use crate::report::percentile::Percentile;
 
 /// Every key of a report: the list that its schema is tested against.
@@ -156,17 +157,19 @@ impl Slo {
     }
 
     fn judge(&self, document: &Value, run: &Run, outcome: &Outcome) -> SloResult {
-        let value = self.value(document, run, outcome);
+        let faults = run.document.faults.as_ref().filter(|_| self.key == "faults.recovery_s");
+        let unrecovered_s = faults.and_then(Faults::unrecovered_s);
+        let value = self.value(document, run, outcome).or(unrecovered_s);
         let holds = |value: f64| match self.order {
             LimitOperator::Below => value < self.limit,
             LimitOperator::AtMost => value <= self.limit,
             LimitOperator::Above => value > self.limit,
             LimitOperator::AtLeast => value >= self.limit,
         };
+        let is_lower_bound = |value| unrecovered_s.is_some() || self.is_lower_bound(value, outcome);
         // A lower bound can violate a limit, but cannot show that it holds.
         let is_ceiling = matches!(self.order, LimitOperator::Below | LimitOperator::AtMost);
-        let value =
-            value.filter(|value| !(is_ceiling && holds(*value) && self.is_lower_bound(*value, outcome)));
+        let value = value.filter(|value| !(is_ceiling && holds(*value) && is_lower_bound(*value)));
         let (key, limit) = (self.key.clone(), self.text.clone());
         SloResult { key, limit, value, held: !run.document.partial && value.is_some_and(holds) }
     }
@@ -235,6 +238,16 @@ mod tests {
 
     fn held(limit: &str) -> bool {
         result(limit, &sample::run(1)).held
+    }
+
+    #[test]
+    fn a_fault_without_recovery_violates_a_shorter_limit_and_meets_none() {
+        let mut run = crate::report::sample_distributed::run(1);
+        assert!(result("faults.recovery_s < 5s", &run).held);
+        let faults = run.document.faults.as_mut().unwrap();
+        (faults.recovery_s, faults.commands[0].effect.recovery_s) = (None, None);
+        let [short, long] = ["1s", "5s"].map(|limit| result(&format!("faults.recovery_s < {limit}"), &run));
+        assert_eq!((short.held, short.value.is_some(), long.held, long.value), (false, true, false, None));
     }
 
     #[test]

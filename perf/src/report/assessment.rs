@@ -58,6 +58,7 @@ impl RunReport {
                 Some(us) if slo.key.contains("_us.") && !slo.key.ends_with(".count") => {
                     units::with_unit(us, "us")
                 }
+                Some(value) if value >= 1.0 => ((value * 1e3).round() / 1e3).to_string(),
                 Some(value) => value.to_string(),
             };
             let partial = if self.partial { " in a partial run" } else { "" };

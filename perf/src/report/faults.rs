@@ -101,6 +101,14 @@ impl FaultPeriod {
 }
 
 impl Faults {
+    /// If the load was still disturbed at the end, a lower bound of the time to recover.
+    pub(crate) fn unrecovered_s(&self) -> Option<f64> {
+        let first = self.commands.iter().find(|command| command.effect.recovery_s.is_none())?;
+        let last =
+            first.effect.during.and(self.commands.iter().rev().find_map(|command| command.effect.during))?;
+        Some(last.start_s + last.length_s - first.started_s?)
+    }
+
     /// Every period with its name, in order of time.
     pub(super) fn periods(&self) -> impl Iterator<Item = (String, FaultPeriod)> {
         let later = (1..).zip(&self.commands).flat_map(|(number, FaultCommand { effect, .. })| {

@@ -40,6 +40,7 @@ fn commands_are_refused_in_files_outside_the_measurement_and_for_several_runs() 
     for (line, expected) in [
         ("--workload load.toml", "load.toml"),
         ("--duration 5s --at 5s=>ran", "--at 5s must leave 1s"),
+        ("--slo faults.recovery_s<5s", "needs --at"),
         ("--at 0s=>ran", "--at 0s must leave 1s"),
         ("curve --rates 10,20 --at 1s=>ran", "unexpected argument '--at'"),
         ("-b 127.0.0.1:1 --worker 0/2 --run-id r --at 1s=>ran", "cannot be used with"),

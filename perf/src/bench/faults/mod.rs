@@ -17,6 +17,7 @@ use std::time::Duration;
 use anyhow::ensure;
 
 use super::quantity::DurationArg;
+use super::slo::Slo;
 use crate::exit::UsageError;
 use crate::load::plan::Plan;
 use crate::load::{Phase, Progress};
@@ -30,8 +31,12 @@ use recovery::RecoveryTracker;
 const COMMANDS_MAX: usize = 64;
 
 /// Refuses commands that could not be run or assessed.
-pub(super) fn check(commands: &[ScheduledCommand], plan: &Plan) -> anyhow::Result<()> {
+pub(super) fn check(commands: &[ScheduledCommand], plan: &Plan, slos: &[Slo]) -> anyhow::Result<()> {
     let count = commands.len();
+    ensure!(
+        count > 0 || !slos.iter().any(|slo| slo.key().starts_with("faults.")),
+        UsageError::new("a limit on faults needs --at TIME=COMMAND, which a report's repeat command omits")
+    );
     ensure!(
         count <= COMMANDS_MAX,
         UsageError::new(format!("--at was given {count} times; the limit is {COMMANDS_MAX}"))
