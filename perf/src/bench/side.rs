@@ -94,6 +94,10 @@ impl SideOverrides {
         let matches = knobs_command().try_get_matches_from(std::iter::once("side".to_string()).chain(flags));
         let first = |e: clap::Error| e.to_string().lines().next().unwrap_or_default().replace("error: ", "");
         let matches = matches.map_err(|e| UsageError::new(first(e)))?;
+        // Next to `--topic-profile`, a flag is only a default, but a side's setting must apply to every topic.
+        let overrides = LoadOptions::from_arg_matches(&matches)?;
+        args.knobs.topic_profile =
+            args.knobs.topic_profile.into_iter().map(|profile| profile.without(&overrides)).collect();
         args.knobs.update_from_arg_matches(&matches)?;
         args.knobs.topic_config.retain(|old| self.topic.iter().all(|new| new.name != old.name));
         args.knobs.topic_config.extend(self.topic.iter().cloned());
@@ -165,6 +169,21 @@ mod tests {
         let plan = super::super::resolve::settle(&args.knobs, &LoadOptions::default(), String::new()).plan;
         assert!(matches!(plan.pace, Pace::Open { records_per_s: 500.0, .. }), "{:?}", plan.pace);
         assert_eq!(side(PLAIN).expect("nothing").of(&load, KNOWN).expect("a load").knobs, load.knobs);
+    }
+
+    #[test]
+    fn a_side_overrides_topic_profiles_that_are_given_as_flags() {
+        let mut load = BenchArgs::default();
+        load.knobs.topic_profile = vec!["partitions=3 compression=lz4".parse().expect("a profile")];
+        for (words, partitions, codec) in
+            [("partitions=60", 60, "lz4"), ("compression=zstd", 3, "zstd"), (PLAIN, 3, "lz4")]
+        {
+            let args = side(words).expect("settings").of(&load, KNOWN).expect("a load");
+            let plan =
+                super::super::resolve::settle(&args.knobs, &LoadOptions::default(), String::new()).plan;
+            assert_eq!(plan.total_partitions(), partitions, "{words}");
+            assert_eq!(super::super::topic_profile::codec_names(&plan), codec, "{words}");
+        }
     }
 
     #[test]
