@@ -31,6 +31,9 @@ const LOAD_SETTINGS: [(&str, &str); 7] = [
     ("group-per-topic", "false"),
 ];
 
+/// A report has this load field only with topic profiles.
+const TOTAL_PARTITIONS: &str = "total_partitions";
+
 /// Present if the producers had a buffer and a sticky partitioner.
 const BUFFER_MEMORY: &str = "load.buffer-memory";
 const PARTITIONER_WARNING: &str = "the producers' partitioner and buffering differ (earlier releases changed partition with \
@@ -80,6 +83,10 @@ pub fn mismatches(runs: &[&Run]) -> Mismatches {
             .any(|setting| setting.name == "load.idempotence" && setting.origin == Origin::Default)
     });
     for (name, values) in differing_fields(&reports().map(load_fields).collect::<Vec<_>>()) {
+        // Without topic profiles, the total only repeats a difference in topics or partitions.
+        if name == TOTAL_PARTITIONS && reports().all(|report| report.load.total_partitions.is_none()) {
+            continue;
+        }
         let tolerated = across_correction || (name == "idempotence" && default_idempotence);
         found.add(tolerated, Some(format!("the load differs in {name} ({values})")));
     }
@@ -217,6 +224,8 @@ fn load_fields(report: &RunReport) -> BTreeMap<String, String> {
             }
         }
     }
+    let total = load.total_partitions.unwrap_or(load.topics.max(1).saturating_mul(load.partitions));
+    out.insert(TOTAL_PARTITIONS.to_string(), total.to_string());
     out.remove("seed");
     if let Some(max) = load.max_records_per_s {
         out.remove("max_records_per_s");
@@ -356,6 +365,21 @@ mod tests {
             assert_eq!(mismatches(&[&base, &other]).blocking.len(), blocking, "{name}");
             assert_eq!(series_key(&base.document) == series_key(&other.document), blocking == 0, "{name}");
         }
+    }
+
+    #[test]
+    fn a_run_without_topic_profiles_has_a_partition_total() {
+        let [plain, wider, profiled] = [(3, None), (4, None), (3, Some(5))].map(|(partitions, total)| {
+            let mut run = sample::run(7);
+            let load = &mut run.document.load;
+            (load.topics, load.partitions, load.total_partitions) = (2, partitions, total);
+            run
+        });
+        assert_eq!(
+            mismatches(&[&plain, &profiled]).blocking,
+            ["the load differs in total_partitions (6, 5)"]
+        );
+        assert_eq!(mismatches(&[&plain, &wider]).blocking, ["the load differs in partitions (3, 4)"]);
     }
 
     #[test]
