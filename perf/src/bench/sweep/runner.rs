@@ -17,7 +17,6 @@ use crate::load::clock::wall_ms;
 use crate::load::plan::Pace;
 use crate::report::curve::{self, CurveDocument, CurveLimit, CurvePoint, LimitingFactor};
 use crate::report::terminal;
-use crate::report::validity::{self, InvalidRunAdvice};
 
 /// The default duration and warm-up of a rate. They are shorter than a single run's, because there are many rates.
 const POINT_WINDOW: Duration = Duration::from_secs(10);
@@ -47,8 +46,6 @@ pub(super) struct Sweep {
     /// `None` until the first run has described the system.
     document: Option<CurveDocument>,
     max_records_per_s: Option<f64>,
-    /// From the last invalid run.
-    advice: Option<InvalidRunAdvice>,
     interrupted: bool,
     started_unix_ms: u64,
 }
@@ -89,7 +86,6 @@ impl Sweep {
             limit: limit.map(LatencyLimit::facts),
             document: None,
             max_records_per_s: None,
-            advice: None,
             interrupted: false,
             started_unix_ms: u64::try_from(wall_ms()).unwrap_or(0),
         })
@@ -169,7 +165,6 @@ impl Sweep {
         let (run, outcome) = self.session.measure(&knobs, settled, Some(&name))?;
         self.max_records_per_s = self.max_records_per_s.or(outcome.max_records_per_s);
         self.interrupted |= outcome.interrupted;
-        self.advice = validity::rest(&run.document).or(self.advice.take());
         let planned = match outcome.pace {
             Pace::Open { records_per_s, .. } => records_per_s,
             Pace::Closed | Pace::OfMax { .. } => 0.0,
@@ -203,9 +198,6 @@ impl Sweep {
             println!("{}", serde_json::to_string_pretty(&document)?);
         } else {
             terminal::print(&text::summary(&document));
-            if let Some(advice) = self.advice.filter(|_| curve::is_futile(&document.points)) {
-                terminal::print(&validity::next_text(&advice.next));
-            }
             println!("report  {}", self.session.out().join("index.html").display());
         }
         match result.and(stopped) {

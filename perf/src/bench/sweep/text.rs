@@ -1,6 +1,6 @@
 //! A sweep in the terminal.
 
-use crate::report::curve::{CurveDocument, PointLatency, rate_text};
+use crate::report::curve::{CurveDocument, CurveKind, LimitingFactor, PointLatency, is_futile, rate_text};
 use crate::report::quantile::P50;
 use crate::report::units;
 
@@ -31,5 +31,47 @@ pub(super) fn summary(document: &CurveDocument) -> String {
     );
     lines.push(format!(" {}", document.sustainable.sentence));
     lines.extend(document.notes().iter().map(|note| format!("note    {note}")));
+    lines.extend(advice(document));
     lines.join("\n") + "\n"
+}
+
+/// What to change if the host or the load generator spoiled every rate.
+fn advice(document: &CurveDocument) -> Vec<String> {
+    if !is_futile(&document.points) {
+        return Vec::new();
+    }
+    let kind = if document.kind == CurveKind::Search { "search" } else { "curve" };
+    let remedies = [
+        (LimitingFactor::Host, "on a machine with less CPU steal time, such as one with dedicated cores"),
+        (
+            LimitingFactor::Generator,
+            "with more CPU for the load generator: stop other programs, or add --threads auto or --hosts",
+        ),
+    ];
+    let steps = remedies
+        .into_iter()
+        .filter(|(factor, _)| document.points.iter().any(|point| point.stopped_by == Some(*factor)))
+        .map(|(_, remedy)| format!("   - repeat the {kind} {remedy}"));
+    std::iter::once(" What to do next:".to_string()).chain(steps).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::curve::CurvePoint;
+    use crate::report::sample;
+
+    #[test]
+    fn a_spoiled_sweep_is_to_be_repeated_without_its_interference() {
+        let text = |kind, factor| {
+            let points = vec![CurvePoint { stopped_by: Some(factor), ..CurvePoint::default() }; 2];
+            summary(&CurveDocument { kind, points, ..CurveDocument::new(&sample::run(7).document, None) })
+        };
+        let host = text(CurveKind::Curve, LimitingFactor::Host);
+        assert!(host.contains("repeat the curve on a machine") && !host.contains("--threads"), "{host}");
+        assert!(
+            text(CurveKind::Search, LimitingFactor::Generator).contains("repeat the search with more CPU")
+        );
+        assert!(!text(CurveKind::Curve, LimitingFactor::Latency).contains("What to do next"));
+    }
 }
