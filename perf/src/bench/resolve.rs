@@ -413,6 +413,7 @@ pub fn load_settings(plan: &Plan) -> LoadSettings {
         batch_bytes: plan
             .profiles
             .as_ref()
+            .filter(|_| plan.pace != Pace::Closed)
             .and_then(|profiles| profiles.batch_bytes_mean())
             .map_or(plan.batch_bytes as u64, |mean| mean as u64),
         linger_ms: plan.linger.as_secs_f64() * 1e3,

@@ -21,7 +21,7 @@ pub(super) struct Batch {
     pub(super) planned: Vec<u64>,
     /// Whether it takes no more records.
     pub(super) is_closed: bool,
-    /// When its linger time ends, or when it was closed if that was earlier.
+    /// When its linger time ends, or when it was closed or reached its `batch-records`, if that was earlier.
     pub(super) ready_ns: u64,
     /// When its delivery timeout ends.
     pub(super) expires_ns: u64,

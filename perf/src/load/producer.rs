@@ -240,7 +240,12 @@ impl Producer {
             if appended != Append::Added {
                 self.partitioner.on_full();
                 if let Some(node) = run.leaders.of(partition) {
-                    self.drain(run, tally, node, SendRule::Full, now_ns)?;
+                    // A ready batch leaves before the next record is added, so that only a busy connection makes it grow.
+                    let rule = match appended {
+                        Append::Ready => SendRule::Ready { flush_ns: end_ns },
+                        _ => SendRule::Full,
+                    };
+                    self.drain(run, tally, node, rule, now_ns)?;
                 }
             }
         }
@@ -391,7 +396,7 @@ impl Producer {
             let partition = traffic.partition;
             let batch = self.full_batch(run, tally, partition, now_ns);
             if let Some(traffic) = &mut self.writer.traffic {
-                traffic.end_closed_batch();
+                traffic.draw_batch();
             }
             self.way.queue(run, batch);
             if let Some(node) = run.leaders.of(partition) {

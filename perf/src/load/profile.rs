@@ -71,7 +71,7 @@ pub struct TopicProfile {
     pub producers: usize,
     /// The sizes of values.
     pub sizes: Distribution,
-    /// Records per batch. `None` forms batches by size and linger time.
+    /// Records per batch, unless it has to wait for its connection. `None` forms batches by size and linger time.
     pub batch_records: Option<Distribution>,
     /// The compression codec.
     pub codec: Codec,

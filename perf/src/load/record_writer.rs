@@ -13,6 +13,8 @@ use super::traffic::Traffic;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Append {
     Added,
+    /// The record completed its profile's `batch-records`. The batch is ready, but stays open until it is sent.
+    Ready,
     /// The record was added, and the batch is closed because no other will fit.
     Filled,
     /// The record did not fit, and the batch is closed.
@@ -74,10 +76,11 @@ impl RecordWriter {
         };
         let filler = self.traffic.as_deref().and_then(Traffic::filler).unwrap_or(&run.filler);
         template.push(&stamp, key, self.value_bytes, filler);
-        let is_last = self.traffic.as_deref_mut().is_some_and(Traffic::take_record);
-        let has_space = !is_last && template.fits(run.plan.sizes.min, key.is_some());
+        let is_open_loop = matches!(run.pace, Pace::Open { .. });
+        let is_ready = self.traffic.as_deref_mut().is_some_and(|traffic| traffic.take_record(is_open_loop));
+        let has_space = template.fits(run.plan.sizes.min, key.is_some());
         batch.plain_bytes = template.plain_bytes();
-        if matches!(run.pace, Pace::Open { .. }) {
+        if is_open_loop {
             batch.planned.push(planned_ns);
         }
         let bytes = self.value_bytes as u64 + if key.is_some() { KEY_BYTES as u64 } else { 0 };
@@ -86,10 +89,14 @@ impl RecordWriter {
         tally.records_sent += 1;
         tally.bytes_sent += bytes;
         self.draw(run);
-        if has_space {
-            return Append::Added;
+        if !has_space {
+            batch.close(planned_ns);
+            Append::Filled
+        } else if is_ready {
+            batch.ready_ns = batch.ready_ns.min(planned_ns);
+            Append::Ready
+        } else {
+            Append::Added
         }
-        batch.close(planned_ns);
-        Append::Filled
     }
 }

@@ -26,15 +26,8 @@ struct TopicTables {
 
 impl TopicTables {
     fn new(profile: &TopicProfile, plan: &Plan) -> TopicTables {
-        let filler = |share| {
-            Filler::distinct(
-                &profile.sizes,
-                profile.batch_records.as_ref(),
-                plan.batch_bytes,
-                share,
-                plan.seed,
-            )
-        };
+        // A waiting batch can grow beyond `batch-records`, so the filler covers a full one.
+        let filler = |share| Filler::distinct(&profile.sizes, None, plan.batch_bytes, share, plan.seed);
         let sums = profile.partition_weights.iter().scan(0.0, |sum, weight| {
             *sum += weight;
             Some(*sum)
@@ -110,32 +103,29 @@ impl Traffic {
         Some(traffic)
     }
 
-    /// Without `batch-records`, each record draws its own partition, as a keyed record does.
-    fn draw_batch(&mut self) {
+    /// Draws the next partition and batch length. In an open loop without `batch-records`, each record draws its own
+    /// partition, as a keyed record does.
+    pub(super) fn draw_batch(&mut self) {
         self.partition = self.first_partition + self.topic.partition_at(self.partition_positions.next());
         let records = self.topic.profile.batch_records.as_ref();
         self.batch_records = records.map_or(1, |records| records.at(self.batch_positions.next()));
         self.batch_filled = 0;
     }
 
-    /// Counts a record, and returns whether it must be the last of its batch.
-    pub(super) fn take_record(&mut self) -> bool {
+    /// Counts a record, and returns whether it completes the drawn `batch-records`. A closed loop fills every batch and
+    /// draws once per batch: using every n-th draw would, for some lengths, stay on one broker for hundreds of batches.
+    pub(super) fn take_record(&mut self, is_open_loop: bool) -> bool {
         self.records += 1;
         self.thread.records.set(self.thread.records.get() + 1);
+        if !is_open_loop {
+            return false;
+        }
         self.batch_filled += 1;
         if self.batch_filled < self.batch_records {
             return false;
         }
         self.draw_batch();
         self.topic.profile.batch_records.is_some()
-    }
-
-    /// Draws the partition of a closed loop's next batch. Using every n-th record's partition instead would, for some
-    /// batch lengths, stay on one broker for hundreds of batches.
-    pub(super) fn end_closed_batch(&mut self) {
-        if self.topic.profile.batch_records.is_none() {
-            self.partition = self.first_partition + self.topic.partition_at(self.batch_positions.next());
-        }
     }
 
     /// Whether the next record belongs to the same batch as the previous one.
@@ -201,8 +191,8 @@ mod tests {
         };
         for records in 1..200 {
             let partitions = [(); 8].map(|()| {
-                assert!(!(0..records).any(|_| traffic.take_record()));
-                traffic.end_closed_batch();
+                assert!(!(0..records).any(|_| traffic.take_record(false)));
+                traffic.draw_batch();
                 traffic.partition
             });
             assert_eq!(BTreeSet::from(partitions).len(), 3, "batches of {records}");

@@ -33,7 +33,8 @@ pub(super) fn list(seen: &Observation, workload: &Workload<'_>) -> Vec<String> {
     lines.extend([consumers(seen, workload), rate(seen)]);
     lines.extend(
         [
-            "Values are synthetic. Batches keep their captured sizes at any rate, and latency excludes linger time.",
+            "Values are synthetic, and latency excludes linger time.",
+            "Batches keep their captured sizes unless they wait for a busy connection; then they grow up to batch-size, which is an estimate.",
             "Topic settings, acks and idempotence are not captured; the replay uses the defaults.",
             "Brokers hide topics and groups on which you lack the Describe permission.",
         ]

@@ -57,7 +57,10 @@ pub(super) fn file(seen: &Observation, workload: &Workload<'_>, notes: &[String]
         format!("\nabout = \"Captured on {}\"", calendar::utc(perf::load::clock::wall_ms() as u64)),
         format!("rate = {}", number(workload.total.records)),
         format!("replication-factor = {}", workload.replicas),
-        format!("batch-size = {} # an upper limit; see batch-records", workload.batch_bytes),
+        format!(
+            "batch-size = {} # an estimate; waiting batches grow up to this uncompressed size",
+            workload.batch_bytes
+        ),
         "request-size = \"1MiB\"".to_owned(),
     ]);
     lines.extend(workload.transaction_ms.map(|ms| format!("transactional = \"{ms}ms\"")));

@@ -149,7 +149,10 @@ fn a_replay_resembles_its_source_and_leaves_the_source_topics_alone() {
     assert_eq!(source["topics"][0]["groups"], 1, "{source}");
     let before = client.batches("orders", 0);
 
-    for (name, rate) in [("open", "3000 --arrivals fixed"), ("closed", "0 --rtt 20ms")] {
+    // The open loop's depth keeps its connections free on a slow machine too. A closed loop sends full batches.
+    for (name, rate, records) in
+        [("open", "3000 --arrivals fixed --depth 1000", 2_500), ("closed", "0 --rtt 20ms", 30_000)]
+    {
         let options = format!(
             "bench --topic {name} --rate {rate} --relaxed --warmup 0 --duration 5m --unpinned --json"
         );
@@ -160,7 +163,7 @@ fn a_replay_resembles_its_source_and_leaves_the_source_topics_alone() {
         until("the replay runs", || end() > 100);
         let capture = start(&world, &report.with_extension("toml"), &format!("--duration 1h -t {name}-*"));
         let first = end();
-        until("the replay has written enough", || end() > first + 2_500);
+        until("the replay has written enough", || end() > first + records);
         let (copy, report) = (finish(capture), finish(replay));
         assert!(report["check"]["lost"] == 0 && report["check"]["foreign"] == 0, "{}", report["check"]);
         assert_eq!((&copy["groups"], &copy["topics"][2]["partitions"]), (&1.into(), &2.into()), "{copy}");
@@ -169,14 +172,16 @@ fn a_replay_resembles_its_source_and_leaves_the_source_topics_alone() {
                 let figure = |summary: &Value| summary.pointer(path).and_then(Value::as_f64).expect(path);
                 figure(&copy) / figure(&source)
             };
-            let ratios = ["skew", "traffic/record_bytes", "traffic/batch_bytes", "traffic/compression_ratio"]
-                .map(|figure| ratio(&format!("/topics/{topic}/{figure}")));
+            let [skew, record, batch, compression] =
+                ["skew", "traffic/record_bytes", "traffic/batch_bytes", "traffic/compression_ratio"]
+                    .map(|figure| ratio(&format!("/topics/{topic}/{figure}")));
             let share =
                 ratio(&format!("/topics/{topic}/traffic/bytes_per_s")) / ratio("/traffic/bytes_per_s");
-            assert!(
-                ratios.iter().chain([&share]).all(|r| (0.9..1.1).contains(r)),
-                "{name} {topic}: {ratios:?} {share}"
-            );
+            let are_close = |ratios: &[f64]| ratios.iter().all(|ratio| (0.9..1.1).contains(ratio));
+            assert!(are_close(&[skew, record, share]), "{name} {topic}: {skew} {record} {share}");
+            let has_expected_batches =
+                if name == "open" { are_close(&[batch, compression]) } else { batch > 2.0 };
+            assert!(has_expected_batches, "{name} {topic}: {batch} {compression}");
         }
     }
     let existing = [

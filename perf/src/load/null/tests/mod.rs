@@ -1,6 +1,7 @@
 //! End-to-end tests of the load generator against the null broker, with and without injected faults.
 
 mod cluster;
+mod profiles;
 mod slices;
 mod topics;
 

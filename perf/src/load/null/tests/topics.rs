@@ -14,7 +14,7 @@ fn start() -> (NullBroker, Plan, Client) {
 }
 
 #[track_caller]
-fn run_clean(plan: &Plan) -> u64 {
+pub(super) fn run_clean(plan: &Plan) -> u64 {
     let outcome = run(plan, &AtomicBool::new(false), &mut |_| {}).expect("a run");
     assert!(outcome.failure.is_none(), "{:?}", outcome.failure);
     assert_eq!(
