@@ -4,7 +4,7 @@ use super::overlay::{OverlayDocument, OverlayEntry};
 use super::source::{LatencySummary, Operation, SourceFacts};
 use super::writer::TextFormat;
 use crate::report::data::CheckVerdict;
-use crate::report::units;
+use crate::report::{identity, units};
 
 /// The headings of [`fact_cells`].
 pub const FACT_HEADINGS: [&str; 4] = ["broker", "workload", "data check", "records/s"];
@@ -17,8 +17,8 @@ pub fn fact_cells(facts: &SourceFacts) -> [String; 4] {
         CheckVerdict::NotChecked => "not checked",
     });
     [
-        facts.broker.clone(),
-        facts.workload.clone(),
+        facts.target.clone().or_else(|| facts.broker.clone()),
+        facts.workload.as_deref().map(|name| identity::workload_label(name).to_string()),
         check.map(str::to_string),
         facts.records_per_s.map(units::count),
     ]
@@ -63,4 +63,29 @@ fn latency_table(document: &OverlayDocument, operation: Operation, format: TextF
     let headings =
         [&[""][..], &LatencySummary::COLUMNS.map(|(_, heading)| heading), &["samples", "p99 vs A"]].concat();
     format.table(&headings, 1, document.sources.iter().enumerate().filter_map(row))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::runs::RunSet;
+    use crate::compare::source::Source;
+    use crate::report::data::BrokerFacts;
+    use crate::report::sample;
+
+    #[test]
+    fn an_unnamed_run_on_an_unknown_broker_is_listed_by_its_address() {
+        let mut run = sample::run(7);
+        (run.document.broker.name, run.document.broker.address) =
+            (BrokerFacts::UNKNOWN.into(), "b1:9092".into());
+        let source = Source::from(RunSet {
+            path: "run".into(),
+            label: None,
+            latency: run.latency.clone(),
+            runs: vec![run],
+            dirs: vec!["run".into()],
+            intervals: Vec::new(),
+        });
+        assert_eq!(fact_cells(&source.facts)[..2], ["b1:9092", "Unnamed workload"]);
+    }
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::runs::RunSet;
 use super::stats;
 use crate::report::data::{CheckVerdict, LatencySet, Verdict};
+use crate::report::identity;
 use crate::report::json::{Percentiles, RunReport};
 
 /// What a latency measures, in the order of the charts.
@@ -149,6 +150,8 @@ pub struct SourceFacts {
     pub runs: Option<usize>,
     /// The broker, or OMB's driver.
     pub broker: Option<String>,
+    /// The broker and its address; of the first run if there are several.
+    pub target: Option<String>,
     /// Name of the workload.
     pub workload: Option<String>,
     /// What an acknowledgement guaranteed.
@@ -185,6 +188,7 @@ impl From<RunSet> for Source {
             caveat: caveat(&reports().collect::<Vec<_>>()),
             runs: Some(set.runs.len()),
             broker: Some(first.broker.name.clone()),
+            target: Some(identity::target(&first.broker)),
             workload: Some(first.workload.clone()),
             durability: Some(first.durability.displayed().to_string()),
             records_per_s: stats::median(reports().map(|report| report.throughput.records_per_s)),

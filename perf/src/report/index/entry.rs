@@ -73,7 +73,7 @@ pub struct IndexEntry {
     pub detail: String,
     /// The brokers under test.
     pub target: String,
-    /// The achieved rate. The figures of a curve or search are those of its highest sustainable rate.
+    /// A run's achieved rate, or the highest sustainable rate of a curve or search, to which the other figures then belong.
     pub records_per_s: Option<f64>,
     /// The achieved throughput.
     pub mb_per_s: Option<f64>,
@@ -129,7 +129,7 @@ impl IndexEntry {
             workload: identity::title(&curve.workload, &curve.broker),
             detail: units::counted(curve.points.len() as u64, "rate") + &limit,
             target: identity::target(&curve.broker),
-            records_per_s: best.map(|point| point.achieved_records_per_s),
+            records_per_s: best.map(|point| point.records_per_s),
             mb_per_s: best.map(|point| point.mb_per_s),
             produce_p99_us: best.and_then(|point| point.response_us?.p99),
             end_to_end_p99_us: best.and_then(|point| point.end_to_end_us?.p99),
@@ -169,5 +169,25 @@ impl IndexEntry {
             target: versus.names().join(" and "),
             ..IndexEntry::new(ReportKind::Versus, [badge])
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::curve::CurvePoint;
+    use crate::report::sample;
+
+    #[test]
+    fn a_curve_is_listed_with_the_rate_that_its_page_names() {
+        let mut curve = CurveDocument::new(&sample::run(7).document, None);
+        curve.points.push(CurvePoint {
+            records_per_s: 40.0,
+            achieved_records_per_s: 38.0,
+            held: true,
+            ..CurvePoint::default()
+        });
+        curve.conclude();
+        assert_eq!(IndexEntry::of_curve(&curve).records_per_s, Some(curve.sustainable.records_per_s));
     }
 }
