@@ -19,6 +19,7 @@
 //! | `cluster` | Local clusters (`--nodes`) and `--kill-one` |
 //! | `faults` | The commands of `--at`, and the recovery from each |
 //! | `replication` | Single-replica baseline runs that show the cost of replication |
+//! | `in_flight` | Distinguishes records in flight from a producer backlog |
 //! | `cpu_stats` | CPU steal time and CPU use by other processes |
 //! | `profile` | Profiles the broker with Linux `perf` |
 //! | `watch` | Samples the resource use of brokers on this machine |
@@ -69,6 +70,7 @@ pub mod distributed;
 mod faults;
 mod first_run;
 pub mod floors;
+mod in_flight;
 mod io_backend;
 pub mod limit;
 mod live_metrics;

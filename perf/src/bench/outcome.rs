@@ -1,6 +1,7 @@
 //! Converts the measurements of a load into sections of the report.
 
 use super::cpu_stats::CpuInterference;
+use super::in_flight;
 use crate::load::Outcome;
 use crate::load::interval::Counts;
 use crate::load::plan::Plan;
@@ -11,7 +12,7 @@ use crate::report::data::CheckVerdict;
 use crate::report::generator::GeneratorThread;
 use crate::report::groups::ConsumerGroups;
 use crate::report::json::{Check, Percentiles, Rates, RunReport, Transactions, Validity};
-use crate::report::validity::{blames_generator, is_taken, kept_up, was_mostly_idle};
+use crate::report::validity::{is_taken, was_mostly_idle};
 
 /// A thread that works for this share of the time has no headroom for bursts, so requests queue in the generator.
 const SATURATED_SHARE: f64 = 0.9;
@@ -144,12 +145,19 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
     // A generator that stalls until the window ends has no late sends within it.
     let late_share = late_share.max(outcome.records_missed as f64 / outcome.records_planned.max(1) as f64);
     let open = plan.pace.is_open() && plan.mode.produces();
-    let achieved_share = match outcome.records_planned {
-        planned if open && planned > 0 => counts.records_in as f64 / planned as f64,
-        _ => 1.0,
+    let failed = outcome.unanswered + outcome.errors.iter().map(|(_, records)| records).sum::<u64>();
+    let (achieved_share, failed_share) = match outcome.records_planned as f64 {
+        planned if open && planned > 0.0 => {
+            (counts.records_in as f64 / planned, (failed as f64 / planned).min(1.0))
+        }
+        _ => (1.0, 0.0),
     };
+    let mut validity = Validity { late_share, achieved_share, failed_share, ..Validity::default() };
+    validity.explained_by_in_flight = !validity.kept_up()
+        && failed == 0
+        && in_flight::explains_difference(&outcome.measured, outcome.records_planned);
     let mut reasons = Vec::from_iter(missing_workers(outcome));
-    let was_late = open && blames_generator(late_share, achieved_share, is_saturated(outcome));
+    let was_late = open && validity.blames_generator(is_saturated(outcome));
     if was_late {
         let why = if was_mostly_idle(outcome.threads.iter().map(|thread| thread.busy_share)) {
             "the generator was mostly idle, so it probably had to wait for a CPU"
@@ -159,8 +167,10 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
         reasons
             .push(format!("{:.1} % of sends were more than 1 ms behind schedule: {why}", late_share * 100.0));
     }
-    if !kept_up(achieved_share) && !outcome.interrupted && outcome.missing_workers.is_empty() {
-        let why = if achieved_share < 1.0 && is_saturated(outcome) {
+    if !validity.kept_up() && !outcome.interrupted && outcome.missing_workers.is_empty() {
+        let why = if validity.missed_rate_by_failures() {
+            "records were rejected or received no response"
+        } else if achieved_share < 1.0 && is_saturated(outcome) {
             "the load generator was saturated"
         } else if achieved_share < 1.0 && was_late {
             "the late sends may account for this"
@@ -201,7 +211,7 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
         reasons.push(failure.to_string());
     }
     let others_share = others.map(|others| others.others);
-    Validity { late_share, achieved_share, steal_share, others_share, reasons, ..Validity::default() }
+    Validity { steal_share, others_share, reasons, ..validity }
 }
 
 #[cfg(test)]
@@ -210,6 +220,64 @@ mod tests {
     use crate::bench::load_options::LoadOptions;
     use crate::bench::resolve::settle;
     use crate::load::PartialRun;
+    use crate::load::interval::LatencyKind;
+    use crate::load::recorder::Recorder;
+
+    const MS: u64 = 1_000_000;
+
+    /// Measures from 2 s to 7 s. Each request has ten records, and is due and acknowledged at the given milliseconds.
+    fn simulated(due_ms: impl Iterator<Item = u64>, acknowledged_ms: fn(u64) -> u64) -> (Outcome, Plan) {
+        let options = LoadOptions { rate: Some(100.0), ..LoadOptions::default() };
+        let plan = settle(&options, &LoadOptions::default(), "t".to_owned()).plan;
+        let mut outcome = Outcome { interrupted: false, ..PartialRun::new(&plan).outcome() };
+        let mut recorder = Recorder::new(2_000 * MS, 7_000 * MS, std::time::Duration::from_secs(1));
+        for (due_ns, now_ns) in due_ms.map(|ms| (ms * MS, acknowledged_ms(ms) * MS)) {
+            recorder.cut(now_ns);
+            recorder.count(now_ns, Counts { records_in: 10, sends: 1, ..Counts::default() });
+            (0..10).for_each(|_| recorder.latency(LatencyKind::Response, due_ns, due_ns, now_ns));
+            outcome.records_planned += 10 * u64::from(recorder.measures(due_ns));
+        }
+        outcome.measured = recorder.finish(7_000 * MS);
+        (outcome, plan)
+    }
+
+    #[test]
+    fn records_in_flight_at_either_edge_do_not_miss_the_rate() {
+        let regular = || (2_000..7_000).step_by(100);
+        for (outcome, plan) in [
+            simulated(regular().chain([6_980, 6_990]), |ms| ms + 40),
+            simulated([1_980, 1_990].into_iter().chain(regular()), |ms| ms + 40),
+            simulated(regular(), |ms| ms + 1_500),
+        ] {
+            let found = validity(&outcome, &plan, None);
+            assert!(found.explained_by_in_flight && found.reasons.is_empty(), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn a_growing_backlog_or_a_final_stall_misses_the_rate() {
+        let brokers: [fn(u64) -> u64; 4] = [
+            |ms| ms + ms / 70,
+            |ms| ms + ms / 50 + 500,
+            |ms| ms * 3,
+            |ms| if ms < 6_800 { ms + 1 } else { 7_001 },
+        ];
+        for broker in brokers {
+            let (outcome, plan) = simulated(0..7_000, broker);
+            let found = validity(&outcome, &plan, None);
+            assert!(found.reasons.concat().contains("the broker could not keep up"), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn late_sends_do_not_account_for_failed_records() {
+        let (mut outcome, plan) = simulated((2_000..7_000).step_by(100), |ms| ms + 5);
+        (outcome.measured.counts.records_in, outcome.measured.counts.late_sends) = (400, 12);
+        assert!(validity(&outcome, &plan, None).reasons[1].ends_with("the late sends may account for this"));
+        outcome.unanswered = 100;
+        let reasons = validity(&outcome, &plan, None).reasons;
+        assert!(reasons[0].ends_with("records were rejected or received no response"), "{reasons:?}");
+    }
 
     #[test]
     fn unchecked_records_invalidate_a_finished_run_but_not_a_single_worker() {

@@ -122,7 +122,7 @@ fn failover(seen: &Failover) -> String {
     };
     let lost = match seen.lost {
         Some(lost) => format!("{} lost", units::grouped(lost)),
-        None => "data loss unknown (records were not read again)".to_string(),
+        None => "data loss unknown (not every record was read again)".to_string(),
     };
     if seen.pause_ms == 0.0 {
         return format!("{what}: no pause was measured, because no record waited for a new leader · {lost}");
@@ -169,5 +169,18 @@ mod tests {
         );
         document.failover.iter_mut().for_each(|seen| seen.pause_ms = 0.0);
         assert!(sentences(&document)[0].contains("no pause was measured"));
+    }
+
+    #[test]
+    fn an_incomplete_second_pass_explains_the_extra_reads() {
+        let mut document = sample::run(7).document;
+        document.failover.iter_mut().for_each(|seen| seen.lost = None);
+        (document.check.sent, document.check.found.read, document.catch_up) = (2_583, 3_727, None);
+        assert!(sentences(&document).concat().contains("not every record was read again"));
+        for groups in [1, 2] {
+            document.load.groups = groups;
+            let note = crate::report::summary::repeated_reads_note(&document);
+            assert_eq!(note.contains("incomplete second pass"), groups == 1, "{note}");
+        }
     }
 }

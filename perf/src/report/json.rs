@@ -410,6 +410,12 @@ pub struct Validity {
     pub late_share: f64,
     /// Achieved over planned rate; 1 in a closed loop.
     pub achieved_share: f64,
+    /// The rate is off by more than the tolerance only because of records in flight at the edges of the measurement.
+    #[serde(default)]
+    pub explained_by_in_flight: bool,
+    /// Records that were rejected or received no response, over the planned records; 0 in a closed loop.
+    #[serde(default)]
+    pub failed_share: f64,
     /// What the generator reached on a broker that keeps nothing, same load, same cores, 10^6 bytes
     /// of keys and values per second; `None` when it was not measured.
     #[serde(default)]

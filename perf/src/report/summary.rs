@@ -221,12 +221,20 @@ fn disk(out: &mut String, document: &RunReport) {
 
 /// Explains in parentheses why more records were read than sent. Empty if there is nothing to explain.
 pub(super) fn repeated_reads_note(document: &RunReport) -> String {
-    let read_after_failover = document.failover.as_ref().is_some_and(|failover| failover.lost.is_some());
+    let verified = document.failover.as_ref().map(|failover| failover.lost.is_some());
+    // An incomplete second pass shows only in the counts.
+    let read_again = document.catch_up.is_none()
+        && document.throughput.records > 0
+        && document.check.found.read > document.check.sent.saturating_mul(document.load.groups.max(1).into());
     let causes = [
         (document.load.groups > 1, "each consumer group reads every record"),
         (document.catch_up.is_some(), "catch-up consumers read the preload repeatedly"),
         (document.throughput.records == 0, "consumers read the preload repeatedly"),
-        (read_after_failover, "a second pass verified every record after the failover"),
+        (verified == Some(true), "a second pass verified every record after the failover"),
+        (
+            verified == Some(false) && read_again,
+            "an incomplete second pass read some records again after the failover",
+        ),
     ];
     let causes: Vec<&str> = causes.iter().filter(|(applies, _)| *applies).map(|(_, text)| *text).collect();
     if causes.is_empty() || document.check.found.read <= document.check.sent {
@@ -268,9 +276,10 @@ fn verdict(out: &mut String, document: &RunReport) {
     let qualifiers: String = document.badges().into_iter().skip(1).map(qualifier).collect();
     let _ = writeln!(
         out,
-        " {verdict}{qualifiers} · late sends {} · achieved {} of planned rate · {}",
+        " {verdict}{qualifiers} · late sends {} · achieved {} of planned rate{} · {}",
         units::percent(document.validity.late_share),
         units::percent(document.validity.achieved_share),
+        document.validity.in_flight_note(),
         document.durability.displayed(),
     );
     if let (Some(ceiling), Some(share)) =

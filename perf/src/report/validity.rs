@@ -1,7 +1,7 @@
 //! When a run counts; what one that does not still tells, and what to type next.
 
 use super::data::{CheckVerdict, Verdict};
-use super::json::RunReport;
+use super::json::{RunReport, Validity};
 pub use super::suggestion::command;
 use super::{suggestion, units};
 
@@ -11,8 +11,12 @@ const LATE_SHARE_MAX: f64 = 0.01;
 /// Late sends explain a slightly larger shortfall, because a stalled generator also leaves responses unread.
 const LATE_REACH: f64 = 1.1;
 
-/// The smallest share of the planned rate in a valid run.
-const ACHIEVED_SHARE_MIN: f64 = 0.99;
+/// Steal time is an average over all CPUs, so the busy ones may have lost a multiple of it.
+const STEAL_REACH: f64 = 2.0;
+
+/// The share by which a valid run may miss the planned rate.
+pub const RATE_TOLERANCE: f64 = 0.01;
+const ACHIEVED_SHARE_MIN: f64 = 1.0 - RATE_TOLERANCE;
 
 /// From this share on, the host took so much that figures are as much its as the broker's.
 const STEAL_SHARE_MAX: f64 = 0.02;
@@ -22,19 +26,44 @@ pub fn is_late(late_share: f64) -> bool {
     late_share > LATE_SHARE_MAX
 }
 
-/// Whether late sends spoiled a run. They did not if the generator had time to spare and the cluster fell further behind
-/// than they can explain.
-pub fn blames_generator(late_share: f64, achieved_share: f64, is_saturated: bool) -> bool {
-    is_late(late_share) && (is_saturated || achieved_share + late_share * LATE_REACH >= ACHIEVED_SHARE_MIN)
+impl Validity {
+    /// Whether as much was acknowledged as was planned.
+    pub fn kept_up(&self) -> bool {
+        self.explained_by_in_flight
+            || (ACHIEVED_SHARE_MIN..=2.0 - ACHIEVED_SHARE_MIN).contains(&self.achieved_share)
+    }
+
+    /// Whether failed records alone are enough to miss the rate.
+    pub fn missed_rate_by_failures(&self) -> bool {
+        self.achieved_share < ACHIEVED_SHARE_MIN && self.failed_share > RATE_TOLERANCE
+    }
+
+    /// Whether a disturbance that cost `share` of the throughput accounts for any shortfall.
+    pub fn shortfall_is_within(&self, share: f64) -> bool {
+        self.kept_up()
+            || (!self.missed_rate_by_failures() && self.achieved_share + share >= ACHIEVED_SHARE_MIN)
+    }
+
+    /// Whether late sends spoiled a run. They did not if the generator had time to spare and the cluster fell further behind
+    /// than they can explain.
+    pub fn blames_generator(&self, is_saturated: bool) -> bool {
+        is_late(self.late_share) && (is_saturated || self.shortfall_is_within(self.late_share * LATE_REACH))
+    }
+
+    /// The largest share of the measurement for which steal time may have stopped the broker; `None` if steal time was low.
+    pub fn stalled_share(&self) -> Option<f64> {
+        self.steal_share.filter(|share| is_taken(*share)).map(|share| share * STEAL_REACH)
+    }
+
+    /// Explains in parentheses why a rate outside the tolerance is accepted. Empty if there is nothing to explain.
+    pub(super) fn in_flight_note(&self) -> &'static str {
+        if self.explained_by_in_flight { " (the difference was in flight)" } else { "" }
+    }
 }
 
-/// [`blames_generator`] for a report.
+/// [`Validity::blames_generator`] for a report.
 pub fn generator_was_late(document: &RunReport) -> bool {
-    blames_generator(
-        document.validity.late_share,
-        document.validity.achieved_share,
-        document.generator.bottleneck,
-    )
+    document.validity.blames_generator(document.generator.bottleneck)
 }
 
 /// Whether threads with these busy shares were too idle for the load to explain late sends.
@@ -50,11 +79,6 @@ pub fn is_taken(steal_share: f64) -> bool {
 /// Whether the machine's host or the generator spoiled a run, by the shares in its report.
 pub fn is_disturbed(steal_share: f64, late_share: f64) -> bool {
     is_taken(steal_share) || is_late(late_share)
-}
-
-/// Whether as much was acknowledged as was planned.
-pub fn kept_up(achieved_share: f64) -> bool {
-    (ACHIEVED_SHARE_MIN..=2.0 - ACHIEVED_SHARE_MIN).contains(&achieved_share)
 }
 
 /// Whether nothing is wrong with a run but that the machine's host took CPU time.
@@ -103,7 +127,7 @@ pub fn rest(document: &RunReport) -> Option<InvalidRunAdvice> {
         holds.push(format!("throughput is a lower bound: the broker can handle at least {rate} MB/s"));
     }
     let p99 = document.produce.response_us.or(document.fetch_us).and_then(|us| us.p99);
-    if let Some(us) = p99.filter(|_| (taken || late) && kept_up(validity.achieved_share)) {
+    if let Some(us) = p99.filter(|_| (taken || late) && validity.kept_up()) {
         let p99 = units::latency((us * 1e3) as u64);
         holds.push(format!("latencies are upper bounds: without interference, p99 is at most {p99}"));
     }
@@ -113,7 +137,8 @@ pub fn rest(document: &RunReport) -> Option<InvalidRunAdvice> {
 /// Suggested commands with their reasons, for an invalid run that reached `records_per_s`.
 fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)> {
     let validity = &document.validity;
-    let (taken, late) = (is_taken(validity.steal_share.unwrap_or(0.0)), generator_was_late(document));
+    let taken = validity.stalled_share().is_some_and(|share| validity.shortfall_is_within(share));
+    let late = generator_was_late(document);
     if document.generator.workers.iter().any(|worker| worker.lost) {
         return vec![(
             "check the hosts of the lost workers and repeat the run".to_string(),
@@ -127,6 +152,10 @@ fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)>
     if late && !taken && was_mostly_idle(document.generator.threads.iter().map(|thread| thread.busy_share)) {
         let why = "stop other programs on this host, or use one with free CPUs, and repeat the run";
         next.push((why.to_string(), command(document, "", &[])));
+        if produces {
+            let why = "if no CPU can be freed, halve the load so that it needs less CPU time";
+            next.push((why.to_string(), command(document, "", &[half])));
+        }
     } else if produces && (taken || late) {
         let why = if taken {
             "halve the load to reduce CPU steal time"
@@ -134,7 +163,7 @@ fn next_steps(document: &RunReport, records_per_s: f64) -> Vec<(String, String)>
             "halve the load so that the load generator can keep up"
         };
         next.push((why.to_string(), command(document, "", &[half])));
-    } else if produces && !kept_up(validity.achieved_share) {
+    } else if produces && !validity.kept_up() {
         let why = "find the highest rate that this broker can sustain".to_string();
         next.push((why, command(document, "search", &[("limit", "p99=10ms".to_string())])));
     }
@@ -232,6 +261,7 @@ mod tests {
 
     #[test]
     fn a_broker_that_falls_behind_has_no_upper_bounds_and_is_searched() {
+        assert_eq!(rest(&run(0.04, 0.5)), rest(&run(0.0, 0.5)), "this steal time explains too little");
         let rest = rest(&run(0.0, 0.5)).expect("it does not count");
         assert!(rest.holds.iter().all(|holds| !holds.contains("upper bound")), "{rest:?}");
         assert!(rest.next[0].1.starts_with("ringlog bench search"), "{rest:?}");
@@ -239,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_busy_generator_is_advised_to_lower_its_load() {
+    fn advice_names_the_cause_first_and_offers_a_late_generator_a_lower_rate() {
         for (achieved_share, busy_share, advice) in [
             (0.5, 0.1, "find the highest rate"),
             (1.0, 0.1, "stop other programs"),
@@ -251,7 +281,9 @@ mod tests {
             document.generator.threads =
                 vec![GeneratorThread { worker: 0, cpu: None, busy_share, cpu_seconds: 1.0 }];
             let next = rest(&document).expect("it is invalid").next;
-            assert!(next.len() == 1 && next[0].0.starts_with(advice), "{next:?}");
+            assert!(next[0].0.starts_with(advice), "{next:?}");
+            let halves = next.iter().any(|(why, _)| why.contains("halve the load"));
+            assert_eq!(halves, advice != "find the highest rate", "{next:?}");
         }
     }
 

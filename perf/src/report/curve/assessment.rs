@@ -67,7 +67,7 @@ fn objection(
     let Some((factor, text)) = found else {
         // Latency counts from the schedule, so late sends and steal time can only make results worse. A rate that passes
         // despite them is sustainable, as is one at which the cluster even cleared a backlog from the warm-up.
-        let cleared_backlog = !validity::kept_up(report.validity.achieved_share);
+        let cleared_backlog = !report.validity.kept_up();
         let excused: usize = [validity::is_late(late), validity::is_taken(steal), cleared_backlog]
             .map(usize::from)
             .iter()
@@ -75,8 +75,20 @@ fn objection(
         return (report.validity.reasons.len() > excused)
             .then(|| (Incomplete, report.validity.reasons.join("; ")));
     };
-    let blames_lateness =
-        validity::generator_was_late(report) && (factor == Rate || !exceeded_without_late_sends(run, limit));
+    let blames_lateness = validity::generator_was_late(report)
+        && (factor == Rate || report.generator.bottleneck || !exceeded_without(run, limit, late, 0.0));
+    let blames_steal = report.validity.stalled_share().is_some_and(|stalled| match factor {
+        Rate => report.validity.shortfall_is_within(stalled + late),
+        Consumers => consumers.is_some_and(|consumers| {
+            consumers.records_per_s / report.throughput.records_per_s + stalled
+                >= 1.0 - validity::RATE_TOLERANCE
+        }),
+        // Stalls delay only the records that meet them, and by no more than their total length.
+        _ => {
+            !exceeded_without(run, limit, stalled + late, 0.0)
+                && !exceeded_without(run, limit, late, stalled * report.throughput.wall_s * 1e6)
+        }
+    });
     Some(match factor {
         Rate | Consumers if report.generator.bottleneck => {
             (Generator, format!("{text}, but the load generator was saturated"))
@@ -86,31 +98,33 @@ fn objection(
             Generator,
             format!("{text}, but the load generator was late for {} of sends", units::percent(late)),
         ),
-        Rate | Consumers | Latency | Slo if validity::is_taken(steal) => {
+        Rate | Consumers | Latency | Slo if blames_steal => {
             (Host, format!("{text}, but CPU steal time was {}", units::percent(steal)))
         }
         _ => (factor, text),
     })
 }
 
-/// Whether a latency limit is exceeded even if the late sends account for all of the slowest samples.
-fn exceeded_without_late_sends(run: &Run, limit: Option<&CurveLimit>) -> bool {
+/// Whether a latency limit is exceeded by more than `margin_us` even without the `slowest_share` of the samples.
+fn exceeded_without(run: &Run, limit: Option<&CurveLimit>, slowest_share: f64, margin_us: f64) -> bool {
     let exceeded = |(latency, percentile, us): (PointLatency, Percentile, f64)| {
         let samples = match latency {
             PointLatency::Response => &run.latency.produce_response,
             PointLatency::EndToEnd => &run.latency.end_to_end,
         };
-        let quantile = percentile.quantile() - run.document.validity.late_share;
+        let quantile = percentile.quantile() - slowest_share;
         quantile > 0.0
-            && samples.as_ref().is_some_and(|samples| samples.value_at_quantile(quantile) as f64 / 1e3 > us)
+            && samples
+                .as_ref()
+                .is_some_and(|samples| samples.value_at_quantile(quantile) as f64 / 1e3 > us + margin_us)
     };
-    !run.document.generator.bottleneck && latency_limits(limit, &run.document.slo).into_iter().any(exceeded)
+    latency_limits(limit, &run.document.slo).into_iter().any(exceeded)
 }
 
 fn missed_rate(report: &RunReport) -> Option<Objection> {
     let share = report.validity.achieved_share;
     let text = format!("producers reached {} of the rate", units::percent(share));
-    (share < 1.0 && !validity::kept_up(share)).then_some((LimitingFactor::Rate, text))
+    (share < 1.0 && !report.validity.kept_up()).then_some((LimitingFactor::Rate, text))
 }
 
 fn lagging(report: &RunReport, consumers: Option<ConsumerProgress>) -> Option<Objection> {

@@ -105,6 +105,33 @@ fn a_failure_that_the_client_may_have_caused_is_not_assessed() {
 }
 
 #[test]
+fn steal_time_excuses_only_a_failure_of_its_own_size() {
+    let steal = |report: &mut RunReport| report.validity.steal_share = Some(0.04);
+    assert_eq!(
+        [1_050.0, 1_500.0, 2_100.0, 8_000.0].map(|rate| factor(rate, steal)),
+        [Host, Consumers, Host, Rate].map(Some)
+    );
+    for (slow_records, slow_ms, expected) in [(150, 200, Host), (2_000, 200, Slo), (150, 5_000, Slo)] {
+        let mut run = SYSTEM.run(500.0);
+        steal(&mut run.document);
+        run.latency.end_to_end.as_mut().unwrap().record_n(slow_ms * 1_000_000, slow_records).unwrap();
+        let (key, limit) = ("end_to_end_us.p99".into(), "< 100ms".into());
+        run.document.slo = vec![SloResult { key, limit, value: Some(slow_ms as f64 * 1e3), held: false }];
+        assert_eq!(assess(&run, "01", 500.0, None, false).stopped_by, Some(expected));
+    }
+}
+
+#[test]
+fn records_in_flight_do_not_fail_a_rate() {
+    let found = [true, false].map(|in_flight| {
+        factor(500.0, |report| {
+            (report.validity.achieved_share, report.validity.explained_by_in_flight) = (0.98, in_flight)
+        })
+    });
+    assert_eq!(found, [None, Some(Rate)]);
+}
+
+#[test]
 fn clearing_a_backlog_from_the_warm_up_does_not_fail_a_rate() {
     let cleared = |report: &mut RunReport| {
         (report.validity.achieved_share, report.validity.reasons) = (1.02, vec!["102 %".into()])

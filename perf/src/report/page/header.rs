@@ -167,7 +167,10 @@ fn plan_sentence(document: &RunReport) -> String {
     } else {
         "<strong>This run is invalid</strong>"
     };
-    format!("{opening}: {late} of sends were late, {achieved} of the planned rate was reached.")
+    format!(
+        "{opening}: {late} of sends were late, {achieved} of the planned rate was reached{}.",
+        validity.in_flight_note()
+    )
 }
 
 /// Two decimals: lateness is judged in tenths of a percent.
@@ -202,10 +205,11 @@ fn check_sentence(document: &RunReport) -> String {
             count("corrupt", check.found.corrupt),
         ),
         CheckVerdict::NotChecked if check.is_incomplete() => format!(
-            "<strong>Data check incomplete</strong>: {} records sent and {} read back without a fault, but not every \
+            "<strong>Data check incomplete</strong>: {} records sent and {} read back without a fault{}, but not every \
              record could be verified.",
             count("sent", check.sent),
             count("read", check.found.read),
+            repeated_reads_note(document),
         ),
         CheckVerdict::NotChecked => {
             format!("{} records were sent, but the data was not verified.", count("sent", check.sent))
