@@ -75,7 +75,7 @@ impl EventLog {
         let (start, end) = (event.time_ns.start.max(window.start), event.time_ns.end.min(window.end));
         if start <= end {
             self.0.push(ClusterEvent { time_ns: start - window.start..end - window.start, ..event });
-            // A leader that keeps rejecting requests is lost and found again with every retry.
+            // A leader that keeps timing out is lost and found again with every retry.
             self.compact(|kind| kind == ClusterEventKind::LeaderUnavailable);
         }
     }

@@ -30,8 +30,9 @@ impl EventLoop<'_> {
                     since_ns = now_ns;
                     // The broker that failed may be cut off from the others and still name itself.
                     let may_be_stale = self.run.leaders.confirm(node);
-                    if !may_be_stale && self.run.leaders.learn(&view, now_ns) {
-                        self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
+                    let found = !may_be_stale && self.run.leaders.learn(&view, now_ns);
+                    self.tally.recorder.observe_leaders(&self.run.leaders, now_ns);
+                    if found {
                         self.reconnect()?;
                     }
                 }
@@ -49,14 +50,17 @@ impl EventLoop<'_> {
     fn forget_failed_leaders(&mut self, now_ns: u64) {
         let (leaders, tally) = (&mut self.run.leaders, &mut self.tally);
         for (node, since_ns) in std::mem::take(&mut tally.failed_brokers) {
-            tally.strays.extend(leaders.led(node).iter().map(|partition| (*partition, node, since_ns)));
+            for &partition in leaders.led(node) {
+                tally.recorder.leader_silent(partition, since_ns.min(now_ns));
+                tally.strays.push((partition, node, since_ns));
+            }
         }
         if tally.strays.is_empty() {
             return;
         }
         for (partition, node, since_ns) in tally.strays.drain(..) {
             if leaders.of(partition) == Some(node) {
-                tally.recorder.leader_silent(partition, since_ns.min(now_ns));
+                tally.recorder.leader_failing(partition, since_ns.min(now_ns));
                 leaders.lose(partition, node);
             }
         }

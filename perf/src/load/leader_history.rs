@@ -18,11 +18,26 @@ struct Leadership {
     lost_ns: Option<u64>,
     /// Whether the last observation had no leader.
     is_missing: bool,
+    /// Whether the failure is more than an error response.
+    is_unavailable: bool,
 }
 
 impl Leadership {
     fn new(leader: i32, previous: i32, changed_ns: u64) -> Leadership {
-        Leadership { leader, previous, changed_ns, found_ns: changed_ns, lost_ns: None, is_missing: false }
+        Leadership {
+            leader,
+            previous,
+            changed_ns,
+            found_ns: changed_ns,
+            lost_ns: None,
+            is_missing: false,
+            is_unavailable: false,
+        }
+    }
+
+    /// The input for [`events`], if the leader is unavailable.
+    fn outage(&self) -> Option<(u64, i32, Option<i32>)> {
+        self.is_unavailable.then_some((self.lost_ns?, self.leader, None))
     }
 }
 
@@ -38,9 +53,15 @@ impl LeaderHistory {
     }
 
     /// Dates a leader's failure from the request that it did not serve, because a timeout notices it much later.
-    pub(super) fn silent_since(&mut self, partition: usize, since_ns: u64) {
+    pub(super) fn failing_since(&mut self, partition: usize, since_ns: u64) {
         let known = &mut self.0[partition];
         known.lost_ns = Some(since_ns.max(known.found_ns).min(known.lost_ns.unwrap_or(u64::MAX)));
+    }
+
+    /// Like [`Self::failing_since`], for a leader that does not respond or that metadata no longer names.
+    pub(super) fn silent_since(&mut self, partition: usize, since_ns: u64) {
+        self.failing_since(partition, since_ns);
+        self.0[partition].is_unavailable = true;
     }
 
     /// Takes the current leader of every partition, and returns the events that have ended.
@@ -60,8 +81,8 @@ impl LeaderHistory {
                 None => (known.lost_ns, known.is_missing) = (known.lost_ns.or(Some(now_ns)), true),
                 Some(leader) if leader == known.leader => {
                     if std::mem::take(&mut known.is_missing) {
-                        ended.extend(known.lost_ns.take().map(|lost_ns| (lost_ns, leader, None)));
-                        known.found_ns = now_ns;
+                        ended.extend(known.outage());
+                        (known.found_ns, known.lost_ns, known.is_unavailable) = (now_ns, None, false);
                     }
                 }
                 Some(leader) => {
@@ -75,7 +96,7 @@ impl LeaderHistory {
 
     /// The event for partitions whose leader is still missing or silent, if there are any.
     pub(super) fn unresolved(&self, now_ns: u64) -> Vec<ClusterEvent> {
-        events(self.0.iter().filter_map(|known| Some((known.lost_ns?, known.leader, None))), now_ns)
+        events(self.0.iter().filter_map(Leadership::outage), now_ns)
     }
 }
 
@@ -111,6 +132,7 @@ mod tests {
         };
         let mut history = LeaderHistory::default();
         assert_eq!(history.observe([1, 1, 2, 3].map(Some).into_iter(), 0), []);
+        (0..4).for_each(|partition| history.silent_since(partition, 10));
         assert_eq!(history.observe([None; 4].into_iter(), 10), []);
         assert_eq!(
             brief(history.observe([Some(2), Some(4), Some(2), None].into_iter(), 30)),

@@ -148,6 +148,14 @@ impl Recorder {
         for event in self.leaders.observe(leaders.ids(), now_ns) {
             self.events.record(event, &self.window);
         }
+        for partition in (0..leaders.ids().len()).filter(|partition| leaders.is_offline(*partition)) {
+            self.leaders.silent_since(partition, now_ns);
+        }
+    }
+
+    /// See [`LeaderHistory::failing_since`].
+    pub(super) fn leader_failing(&mut self, partition: usize, since_ns: u64) {
+        self.leaders.failing_since(partition, since_ns);
     }
 
     /// See [`LeaderHistory::silent_since`].

@@ -23,6 +23,7 @@ use crate::load::cluster_events::ClusterEventKind;
 use crate::load::plan::{Acks, Mode, Pace, Plan};
 use crate::load::{Failover, Outcome, Phase, run};
 
+mod rejection;
 mod silence;
 
 /// How long the dead leader is still named, until when nobody is, and until when the next one refuses.
@@ -57,6 +58,9 @@ struct Brokers {
     next: HashMap<(i32, i64), i32>,
     /// Like Kafka just after its start, it has none when it is first asked for a producer id.
     has_ids: bool,
+    /// The victim's response to every batch. With `LeaderNotAvailable`, metadata names no leader either.
+    rejection: Option<ErrorCode>,
+    rejected: usize,
 }
 
 #[derive(Clone)]
@@ -66,6 +70,9 @@ impl Brokers {
     /// Who is named as the leader, and who takes writes.
     fn leaders(&self, partition: i32) -> (Option<usize>, Option<usize>) {
         let first = partition as usize % NODES;
+        if first == VICTIM && self.rejection == Some(ErrorCode::LeaderNotAvailable) {
+            return (None, None);
+        }
         let Some(killed) = self.killed.filter(|_| first == VICTIM) else { return (Some(first), Some(first)) };
         let next = Some((first + 1) % NODES);
         match killed.elapsed() {
@@ -109,6 +116,10 @@ impl Brokers {
 
     /// Checks leadership and the producer's sequence, and returns the batch's base offset.
     fn append(&mut self, node: usize, partition: i32, batch: &[u8]) -> Result<i64, ErrorCode> {
+        if let Some(code) = self.rejection.filter(|_| node == VICTIM) {
+            self.rejected += 1;
+            return Err(code);
+        }
         if self.leaders(partition).1 != Some(node) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
@@ -244,6 +255,8 @@ impl Cluster {
             known: HashMap::new(),
             next: HashMap::new(),
             has_ids: false,
+            rejection: None,
+            rejected: 0,
         })));
         for (node, door) in doors.into_iter().enumerate() {
             let cluster = Arc::downgrade(&cluster.0);
