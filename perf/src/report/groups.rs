@@ -36,7 +36,7 @@ impl ConsumerGroups {
         &self,
     ) -> impl Iterator<Item = (&'static str, &'static str, Percentiles, &'static str)> {
         let rows = [
-            ("commit_us", "commit", self.commit_us, "OffsetCommit→acked"),
+            ("commit_us", "offsets", self.commit_us, "OffsetCommit→acked"),
             ("join_us", "join", self.join_us, "started→assigned"),
             ("rebalance_pause_us", "rebalance", self.rebalance_pause_us, "revoked→fetching"),
         ];

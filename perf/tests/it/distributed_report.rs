@@ -56,6 +56,13 @@ fn the_tail_is_located_in_the_summary_and_on_the_page() {
 }
 
 #[test]
+fn offset_commits_are_not_named_like_transaction_commits() {
+    let [summary, _] = outputs(&sample_distributed::run(7));
+    let row = summary.lines().find(|line| line.ends_with("OffsetCommit→acked")).expect("a row");
+    assert!(row.starts_with(" offsets "), "{row}");
+}
+
+#[test]
 fn a_share_group_run_makes_no_claim_about_order() {
     let mut run = sample_distributed::run(7);
     assert!(outputs(&run).iter().all(|text| text.contains("order not checked")));

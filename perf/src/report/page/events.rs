@@ -7,7 +7,7 @@ use super::axis::{Scale, time_label};
 use super::frame::{Band, RIGHT};
 use super::html::{figure, place};
 use super::table::{number, table, text};
-use crate::report::events::TimelineEvent;
+use crate::report::events::{EventKind, TimelineEvent};
 use crate::report::units;
 
 /// Bounds the size of a page.
@@ -19,11 +19,22 @@ const NUMBER_WIDTH: f64 = 34.0;
 const NAME_WIDTH: f64 = 130.0;
 const ROW_HEIGHT: f64 = 22.0;
 
+/// Commands are counted separately, so that `C2` is "command 2" in the rest of the report.
+fn numbered(events: &[TimelineEvent]) -> impl Iterator<Item = (&TimelineEvent, String)> {
+    let (mut commands, mut others) = (0, 0);
+    events.iter().map(move |event| {
+        let (prefix, count) =
+            if event.kind == EventKind::Command { ("C", &mut commands) } else { ("", &mut others) };
+        *count += 1;
+        (event, format!("{prefix}{count}"))
+    })
+}
+
 /// Shades each event's time. Each kind has its own row of labels, because one event often causes another.
 pub(super) fn draw(out: &mut String, events: &[TimelineEvent], across: Scale, band: Band) {
     let kinds: BTreeSet<_> = events.iter().map(|event| event.kind).collect();
     for (row, kind) in kinds.into_iter().enumerate() {
-        let mut marks = events.iter().zip(1..=MARKS_MAX).filter(|(event, _)| event.kind == kind).peekable();
+        let mut marks = numbered(events).take(MARKS_MAX).filter(|(event, _)| event.kind == kind).peekable();
         let (y, mut free_x) = (band.top + (row as f64 + 0.7) * ROW_HEIGHT, 0.0);
         while let Some((event, number)) = marks.next() {
             let x = across.at(event.start_s);
@@ -47,7 +58,7 @@ pub(super) fn draw(out: &mut String, events: &[TimelineEvent], across: Scale, ba
 
 /// Lists the events of a run that lasted `end_s`, with times as on its axis; empty without events.
 pub(super) fn list(events: &[TimelineEvent], end_s: f64) -> String {
-    let rows = events.iter().enumerate().map(|(index, event)| {
+    let rows = numbered(events).enumerate().map(|(index, (event, mark))| {
         let start =
             figure(&format!("events.{index}.start_s"), event.start_s, &time_label(event.start_s, end_s));
         let length = (event.length_s > 0.0).then(|| {
@@ -58,7 +69,22 @@ pub(super) fn list(events: &[TimelineEvent], end_s: f64) -> String {
             )
         });
         let (name, label) = (event.kind.name(), text(&event.label));
-        format!("<td>{} · {name}</td><td>{label}</td>{}{}", index + 1, number(Some(start)), number(length))
+        format!("<td>{mark} · {name}</td><td>{label}</td>{}{}", number(Some(start)), number(length))
     });
     table(&["event", "details"], &["start", "duration"], rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_keeps_its_number_among_other_events() {
+        let events = [(EventKind::Command, 1.0), (EventKind::LeaderChange, 2.0), (EventKind::Command, 5.0)]
+            .map(|(kind, start_s)| TimelineEvent { kind, start_s, length_s: 0.0, label: String::new() });
+        let (mut chart, table) = (String::new(), list(&events, 10.0));
+        draw(&mut chart, &events, Scale::linear((0.0, 10.0), (0.0, RIGHT)), Band { top: 0.0, bottom: 90.0 });
+        assert!(chart.contains(">C2<") && chart.contains(">1<"), "{chart}");
+        assert!(table.contains(">C2 · command") && table.contains(">1 · leader change"), "{table}");
+    }
 }
