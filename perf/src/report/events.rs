@@ -42,7 +42,7 @@ pub struct TimelineEvent {
 }
 
 impl TimelineEvent {
-    pub(super) fn sentence(&self) -> String {
+    pub(crate) fn sentence(&self) -> String {
         format!("{} at {:.1} s: {}", self.kind.name(), self.start_s, self.label)
     }
 }

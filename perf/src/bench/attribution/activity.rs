@@ -40,6 +40,8 @@ pub(super) struct BrokerActivity {
     pub(super) end_s: f64,
     /// The longest time between two successful readings.
     pub(super) reading_gap_s: f64,
+    /// The time of the reading that showed [`Self::longest_delay_s`].
+    pub(super) delay_read_s: f64,
     pub(super) restarted: bool,
     /// The maximum over requests.
     pub(super) slowest: StageSeconds,
@@ -64,10 +66,12 @@ pub(super) struct BrokerActivity {
 
 impl BrokerActivity {
     pub(super) fn merge(self, later: Self) -> Self {
+        let slower = if later.longest_delay_s() > self.longest_delay_s() { &later } else { &self };
         Self {
             start_s: self.start_s,
             end_s: later.end_s,
             reading_gap_s: self.reading_gap_s.max(later.reading_gap_s),
+            delay_read_s: slower.delay_read_s,
             restarted: self.restarted || later.restarted,
             slowest: self.slowest.combine(later.slowest, f64::max),
             sum: self.sum.combine(later.sum, |a, b| a + b),
@@ -82,6 +86,11 @@ impl BrokerActivity {
             throttled_periods: self.throttled_periods.saturating_add(later.throttled_periods),
             throttled_s: self.throttled_s + later.throttled_s,
         }
+    }
+
+    /// The longest request or stall.
+    pub(super) fn longest_delay_s(&self) -> f64 {
+        self.slowest.total.max(self.stall_s)
     }
 
     pub(super) fn busy_share(&self) -> f64 {

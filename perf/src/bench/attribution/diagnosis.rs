@@ -5,10 +5,14 @@
 //! 2. Requests waited before a broker read them, because it was throttled, saturated or held all requests that the
 //!    producers may have in flight.
 //! 3. The peak is unexplained.
+//!
+//! Requests also queue while they wait for a failed broker, so queueing is never the cause during a failover.
 
 use super::activity::{BrokerActivity, StageSeconds};
-use super::history::{BrokerHistory, EvidenceWindow};
+use super::history::{BrokerHistory, MetricsGap};
+use super::window::EvidenceWindow;
 use crate::report::attribution::{AttributedInterval, LatencyCause, LatencyPeak};
+use crate::report::events::{EventKind, TimelineEvent};
 use crate::report::units;
 
 /// The share of a latency that the metrics must account for.
@@ -20,19 +24,15 @@ const DISK_SHARE: f64 = 0.4;
 /// Below one half, because a stall is measured only from when the core's next timer was due.
 const STALL_SHARE: f64 = 0.33;
 
-/// How much further apart than the peak's own length two readings may be.
-const READING_GAP_SLACK_S: f64 = 3.0;
-
-/// How long before a failure a broker's last counters can have been published.
-const OUTAGE_SLACK_S: f64 = 1.0;
-
 /// What the rules need to know about the load.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct LoadContext {
+pub(super) struct LoadContext<'a> {
     /// The start and end of the measurement.
     pub(super) start_s: f64,
     pub(super) end_s: f64,
     pub(super) waits_for_followers: bool,
+    pub(super) is_transactional: bool,
+    pub(super) events: &'a [TimelineEvent],
     /// The Produce requests that can be in flight to one broker.
     pub(super) in_flight_max: f64,
     /// `--linger` and `--rtt`.
@@ -53,25 +53,26 @@ impl Finding {
 
 pub(super) fn diagnose(
     peak: LatencyPeak,
-    load: LoadContext,
+    load: LoadContext<'_>,
     brokers: &[BrokerHistory],
 ) -> AttributedInterval {
     let (response_s, service_s) = (peak.response_max_us / 1e6, peak.service_max_us / 1e6);
     let interval = EvidenceWindow {
         start_s: load.start_s + peak.start_s,
         end_s: load.start_s + peak.end_s(),
-        reading_gap_max_s: response_s + READING_GAP_SLACK_S,
+        peak_s: response_s,
     };
     let diagnosis = Diagnosis { load, brokers, interval, response_s, service_s };
-    let Finding { cause, broker, evidence } = diagnosis
+    let finding = diagnosis
         .inside_broker()
         .or_else(|| diagnosis.before_broker())
         .unwrap_or_else(|| diagnosis.unexplained());
+    let Finding { cause, broker, evidence } = diagnosis.with_failover(finding);
     AttributedInterval { peak, cause, broker, evidence }
 }
 
 struct Diagnosis<'a> {
-    load: LoadContext,
+    load: LoadContext<'a>,
     brokers: &'a [BrokerHistory],
     interval: EvidenceWindow,
     response_s: f64,
@@ -120,7 +121,8 @@ impl Diagnosis<'_> {
             return None;
         }
         // Earlier stages are recorded as they end, and so possibly in earlier spans.
-        let window = EvidenceWindow { start_s: span.start_s - total, end_s: span.end_s, ..self.interval };
+        let end_s = span.end_s.min(self.completion().end_s);
+        let window = EvidenceWindow { start_s: span.start_s - total, end_s, ..self.interval };
         let (id, activity) = (broker.id(), broker.activity(window));
         if let Some(finding) = throttling(id, &activity, total).or_else(|| stall(id, &activity, total)) {
             return Some(finding);
@@ -143,6 +145,9 @@ impl Diagnosis<'_> {
         let after_commit = stages.after_commit();
         let (cause, stage, seconds) = if stages.disk >= DISK_SHARE * stages.total {
             (LatencyCause::Disk, "in journal writes and flushes", stages.disk)
+        } else if self.load.is_transactional && stages.queue >= after_commit {
+            // A wait for the coordinator counts as `append`, and as `parse` for the connection's later requests.
+            (LatencyCause::Unexplained, "queued or waiting for the transaction coordinator", stages.queue)
         } else if stages.queue >= after_commit {
             (LatencyCause::Queueing, "queued before the journal write", stages.queue)
         } else if self.load.waits_for_followers {
@@ -171,9 +176,7 @@ impl Diagnosis<'_> {
         });
         let failed = others().find_map(|broker| {
             let gap = broker.gap(window)?;
-            // A broker that failed earlier has left the ISR.
-            let is_new = gap.outage_start_s? >= window.start_s - OUTAGE_SLACK_S;
-            is_new.then(|| Finding::at(broker.id(), LatencyCause::Replication, gap.description))
+            gap.is_new_outage.then(|| Finding::at(broker.id(), LatencyCause::Replication, gap.description))
         });
         failed.or_else(|| strongest(impaired))
     }
@@ -208,6 +211,42 @@ impl Diagnosis<'_> {
         Some(Finding::at(id, cause, evidence))
     }
 
+    /// A broker without metrics for the wait, preferably one that failed during it.
+    fn metrics_gap(&self) -> Option<(i32, MetricsGap)> {
+        let window = EvidenceWindow { start_s: self.wait_start_s(), ..self.interval };
+        let gaps = self.brokers.iter().filter_map(|broker| Some((broker.id(), broker.gap(window)?)));
+        gaps.min_by_key(|(_, gap)| !gap.is_new_outage)
+    }
+
+    /// A leader change during the wait, or else an unavailable leader.
+    fn leader_event(&self) -> Option<&TimelineEvent> {
+        let coinciding = self.load.events.iter().filter(|event| {
+            let start_s = self.load.start_s + event.start_s;
+            matches!(event.kind, EventKind::LeaderChange | EventKind::LeaderUnavailable)
+                && start_s < self.completion().end_s
+                && start_s + event.length_s >= self.wait_start_s()
+        });
+        coinciding.min_by_key(|event| event.kind != EventKind::LeaderChange)
+    }
+
+    /// Names a coinciding failover, and clears a broker that may only have waited for it.
+    fn with_failover(&self, mut finding: Finding) -> Finding {
+        let event = self.leader_event();
+        if matches!(finding.cause, LatencyCause::Queueing | LatencyCause::Unexplained) {
+            if let Some((id, gap)) = self.metrics_gap().filter(|(_, gap)| gap.is_new_outage) {
+                if (finding.cause, finding.broker) != (LatencyCause::Unexplained, Some(id)) {
+                    finding = Finding::at(id, LatencyCause::Unexplained, gap.description);
+                }
+            } else if event.is_some() && finding.cause == LatencyCause::Queueing {
+                (finding.cause, finding.broker) = (LatencyCause::Unexplained, None);
+            }
+        }
+        if let Some(event) = event {
+            finding.evidence = format!("{}; {}", event.sentence(), finding.evidence);
+        }
+        finding
+    }
+
     fn unexplained(&self) -> Finding {
         let cause = LatencyCause::Unexplained;
         let stalled =
@@ -215,13 +254,8 @@ impl Diagnosis<'_> {
         if let Some(finding) = strongest(stalled).filter(|_| !self.is_client_delay()) {
             return Finding { cause, ..finding };
         }
-        let start_s = self.wait_start_s();
-        let gaps = self.brokers.iter().filter_map(|broker| {
-            Some((broker.id(), broker.gap(EvidenceWindow { start_s, ..self.interval })?))
-        });
-        if let Some((id, gap)) = gaps.min_by_key(|(_, gap)| gap.outage_start_s.is_none()) {
-            let is_new = gap.outage_start_s.is_some_and(|outage_s| outage_s >= start_s - OUTAGE_SLACK_S);
-            return Finding { cause, broker: is_new.then_some(id), evidence: gap.description };
+        if let Some((id, gap)) = self.metrics_gap() {
+            return Finding { cause, broker: gap.is_new_outage.then_some(id), evidence: gap.description };
         }
         let hint = if self.is_client_delay() {
             format!("--linger and --rtt add up to {}", time(self.load.client_delay_s))

@@ -2,6 +2,7 @@
 
 use super::activity::BrokerActivity;
 use super::reading::StageReading;
+use super::window::EvidenceWindow;
 use crate::load::interval::INTERVALS_MAX;
 use crate::report::container::BrokerContainer;
 
@@ -11,20 +12,11 @@ pub(super) const SPANS_MAX: usize = 4 * INTERVALS_MAX;
 /// The spans kept before the measurement, whose start may be announced late.
 const WARM_UP_SPANS_MAX: usize = 64;
 
-/// The time in which to look for evidence.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct EvidenceWindow {
-    pub(super) start_s: f64,
-    pub(super) end_s: f64,
-    /// Readings that are further apart than this do not show when something happened.
-    pub(super) reading_gap_max_s: f64,
-}
-
 /// A time without usable metrics.
 #[derive(Debug)]
 pub(super) struct MetricsGap {
-    /// When the broker stopped responding, if it did.
-    pub(super) outage_start_s: Option<f64>,
+    /// Whether the broker failed at a time when that can have caused the peak.
+    pub(super) is_new_outage: bool,
     pub(super) description: String,
 }
 
@@ -48,7 +40,12 @@ impl BrokerHistory {
     }
 
     pub(super) fn record(&mut self, reading: StageReading) {
-        self.spans.extend(self.latest.as_ref().map(|latest| reading.since(latest)));
+        if let Some(latest) = &self.latest {
+            let span = reading.since(latest);
+            // A poll that waited out a pause dates its counters too early by the length of that pause.
+            let start_s = self.spans.last().map_or(span.start_s, |last| last.start_s.max(span.start_s));
+            self.spans.push(BrokerActivity { start_s, ..span });
+        }
         (self.id, self.error) = (reading.page.node_id, None);
         self.latest = Some(reading);
         if self.spans.len() > SPANS_MAX {
@@ -84,8 +81,7 @@ impl BrokerHistory {
     }
 
     pub(super) fn spans(&self, window: EvidenceWindow) -> impl Iterator<Item = BrokerActivity> {
-        self.overlapping(window.start_s, window.end_s)
-            .filter(move |span| span.reading_gap_s <= window.reading_gap_max_s)
+        self.overlapping(window.start_s, window.end_s).filter(move |span| window.admits(span))
     }
 
     pub(super) fn activity(&self, window: EvidenceWindow) -> BrokerActivity {
@@ -95,26 +91,38 @@ impl BrokerHistory {
     /// Why the metrics do not cover all of `window`.
     pub(super) fn gap(&self, window: EvidenceWindow) -> Option<MetricsGap> {
         let id = self.id;
-        let gap = |outage_start_s, description| Some(MetricsGap { outage_start_s, description });
+        let gap = |description| Some(MetricsGap { is_new_outage: false, description });
+        let uncovered = || gap(format!("the metrics of broker {id} do not cover this interval"));
+        let outage = |seen_s, description| {
+            if window.precedes_outage(seen_s) {
+                return uncovered();
+            }
+            Some(MetricsGap { is_new_outage: !window.follows_outage(seen_s), description })
+        };
+        let mut is_masked = false;
         for span in self.overlapping(window.start_s, window.end_s) {
             if span.restarted {
-                return gap(Some(span.start_s), format!("broker {id} restarted"));
+                return outage(span.start_s, format!("broker {id} restarted"));
             }
-            if span.reading_gap_s > window.reading_gap_max_s {
-                return gap(
-                    Some(span.start_s),
-                    format!("broker {id} sent no metrics for {:.0} s", span.reading_gap_s),
-                );
+            if window.admits(&span) {
+                continue;
             }
+            if let Some(silence_s) = window.silence_s(&span) {
+                return outage(span.start_s, format!("broker {id} sent no metrics for {silence_s:.0} s"));
+            }
+            is_masked |= span.longest_delay_s() >= window.peak_s / 2.0;
         }
         let covers_start = self.spans.first().is_some_and(|first| first.start_s <= window.start_s);
         match (self.covers(window.end_s), &self.error, &self.latest) {
+            (true, ..) if is_masked => {
+                gap(format!("the metrics of broker {id} do not separate this peak from another delay"))
+            }
             (true, ..) if covers_start => None,
             (false, Some(_), Some(latest)) => {
-                gap(Some(latest.received_s), format!("broker {id} stopped responding"))
+                outage(latest.received_s, format!("broker {id} stopped responding"))
             }
-            (false, Some(error), None) => gap(None, format!("no metrics from broker {id}: {error}")),
-            _ => gap(None, format!("the metrics of broker {id} do not cover this interval")),
+            (false, Some(error), None) => gap(format!("no metrics from broker {id}: {error}")),
+            _ => uncovered(),
         }
     }
 

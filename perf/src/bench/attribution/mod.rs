@@ -6,6 +6,7 @@
 //! | `reading` | The admin endpoint's `/stages` page, and the change between two readings |
 //! | `activity` | What a broker did in a span of time |
 //! | `history` | A broker's activity over the run, in bounded memory |
+//! | `window` | Which activity can belong to a peak |
 //! | `diagnosis` | The rules that choose a cause |
 //!
 //! Invariants:
@@ -20,5 +21,6 @@ mod monitor;
 mod reading;
 #[cfg(test)]
 mod tests;
+mod window;
 
 pub(super) use monitor::{StageMonitor, StagePollers};

@@ -98,6 +98,8 @@ impl StageMonitor {
             start_s,
             end_s: start_s + (last.start.as_secs_f64() + last.length.as_secs_f64()),
             waits_for_followers: plan.acks == Acks::All && is_replicated,
+            is_transactional: plan.transaction.is_some(),
+            events: &report.events,
             in_flight_max: (plan.depth * plan.producers.div_ceil(brokers.len())) as f64,
             client_delay_s: plan.linger.saturating_add(plan.rtt).as_secs_f64(),
         };

@@ -57,6 +57,7 @@ impl StageReading {
             start_s: earlier.complete_until_s(),
             end_s: self.received_s,
             reading_gap_s: self.received_s - earlier.received_s,
+            delay_read_s: self.received_s,
             restarted: now.incarnation != before.incarnation,
             cpu_limit: now.cgroup.cpu_limit,
             memory_limit_bytes: now.cgroup.memory_limit_bytes,

@@ -3,17 +3,21 @@
 use serde_json::{Value, json};
 
 use super::diagnosis::{LoadContext, diagnose};
-use super::history::{BrokerHistory, EvidenceWindow, SPANS_MAX};
+use super::history::{BrokerHistory, SPANS_MAX};
 use super::reading::StageReading;
+use super::window::EvidenceWindow;
 use crate::report::attribution::LatencyCause::{
     self, CpuThrottling, Disk, Queueing, Replication, Unexplained,
 };
 use crate::report::attribution::LatencyPeak;
+use crate::report::events::{EventKind, TimelineEvent};
 
-const LOAD: LoadContext = LoadContext {
+const LOAD: LoadContext<'static> = LoadContext {
     start_s: 0.0,
     end_s: 20.0,
     waits_for_followers: true,
+    is_transactional: false,
+    events: &[],
     in_flight_max: 10.0,
     client_delay_s: 0.0,
 };
@@ -25,6 +29,8 @@ const PEAK: LatencyPeak =
 struct ScriptedBroker {
     page: Value,
     responds: bool,
+    /// How long the poll waited for its response.
+    poll_s: f64,
 }
 
 impl ScriptedBroker {
@@ -64,7 +70,8 @@ fn history_of(id: i32, readings: usize, script: impl Fn(f64, &mut ScriptedBroker
         "cores": [{ "age_s": 0.1, "clock_s": 0, "busy_s": 0, "stalled_s": 0 }],
         "cgroup": { "periods": 0, "throttled_periods": 0, "throttled_s": 0 },
     });
-    let (mut broker, mut history) = (ScriptedBroker { page, responds: true }, BrokerHistory::new(id));
+    let (mut broker, mut history) =
+        (ScriptedBroker { page, responds: true, poll_s: 0.0 }, BrokerHistory::new(id));
     for now in (0..readings).map(|reading| reading as f64 / 2.0) {
         broker.serve(100, 1, &["flush", "total"]);
         broker.add_to_core("clock_s", 0.5);
@@ -72,7 +79,7 @@ fn history_of(id: i32, readings: usize, script: impl Fn(f64, &mut ScriptedBroker
         script(now, &mut broker);
         if broker.responds {
             let page = serde_json::from_value(broker.page.clone()).unwrap();
-            history.record(StageReading { requested_s: now, received_s: now, page });
+            history.record(StageReading { requested_s: now - broker.poll_s, received_s: now, page });
         } else {
             history.record_failure("connection refused".to_string());
         }
@@ -207,11 +214,75 @@ fn a_long_run_keeps_its_peaks_and_counts_in_bounded_memory() {
         slow(10.5, "flush")(now, broker);
         broker.throttle(0.001);
     });
-    let all = EvidenceWindow { start_s: 0.0, end_s: f64::MAX, reading_gap_max_s: 1.0 };
+    let all = EvidenceWindow { start_s: 0.0, end_s: f64::MAX, peak_s: 1.0 };
     assert_eq!(history.spans(all).count(), SPANS_MAX);
     assert!(history.spans(all).all(|span| span.end_s - span.start_s < 3.0));
     let container = history.container(0.0, f64::MAX).expect("a limit");
     assert_eq!((container.cpu_limit, container.throttled_periods), (Some(0.1), 15 * SPANS_MAX as u64));
     assert_cause(&[history], Disk, Some(1), "780 ms");
     assert_eq!(healthy(1).container(0.0, f64::MAX), None);
+}
+
+/// Like SIGSTOP: the pending poll gets the old counters, and the next one shows the stall.
+fn stopped(id: i32, from_s: f64, length_s: f64) -> BrokerHistory {
+    history(id, |now, broker| {
+        let until_s = from_s + length_s;
+        broker.responds = now <= from_s || now >= until_s;
+        broker.poll_s = if now == until_s { length_s - 0.5 } else { 0.0 };
+        broker.page["cores"][0]["age_s"] = json!(if now == until_s { length_s } else { 0.1 });
+        broker.add_to_core("stalled_s", if now == until_s + 0.5 { length_s - 0.1 } else { 0.0 });
+    })
+}
+
+#[test]
+fn a_later_pause_or_failure_is_not_blamed() {
+    for length_s in [1.5, 4.0, 9.0] {
+        assert_cause(&[stopped(2, 11.0, length_s)], Unexplained, None, "do not cover");
+        assert_cause(&[stopped(2, 12.0, length_s)], Unexplained, None, "check the network");
+        assert_cause(&[history(1, slow(10.5, "flush")), stopped(2, 11.0, length_s)], Disk, Some(1), "780 ms");
+    }
+    let killed = history(2, |now, broker| broker.responds = now <= 11.0);
+    assert_cause(&[killed], Unexplained, None, "do not cover");
+}
+
+#[test]
+fn a_follower_is_blamed_for_the_start_of_a_pause_that_outlasts_the_peak() {
+    for length_s in [1.5, 3.0, 9.0] {
+        let brokers = [history(1, slow(10.5, "acknowledge")), stopped(2, 9.5, length_s)];
+        assert_cause(&brokers, Replication, Some(2), "waiting for followers");
+    }
+}
+
+#[test]
+fn a_request_that_took_longer_than_the_peak_is_not_its_evidence() {
+    let earlier =
+        || history(1, |now, broker| broker.serve(u64::from(now == 10.5), 5_000, &["flush", "total"]));
+    assert_cause(&[earlier()], Unexplained, None, "another delay");
+    assert_cause(&[earlier(), history(2, slow(11.0, "parse"))], Queueing, Some(2), "780 ms");
+}
+
+#[test]
+fn a_wait_during_a_failover_is_not_queueing() {
+    let waiting = || history(3, slow(10.5, "append"));
+    let killed = |at: f64| history(1, move |now, broker| broker.responds = now < at);
+    assert_cause(&[killed(10.0), waiting()], Unexplained, Some(1), "stopped responding");
+    assert_cause(&[killed(3.0), waiting()], Queueing, Some(3), "queued");
+
+    let with = |kind, start_s| {
+        let events = [TimelineEvent { kind, start_s, length_s: 0.7, label: String::new() }];
+        diagnose(PEAK, LoadContext { events: &events, ..LOAD }, &[waiting()])
+    };
+    let found = with(EventKind::LeaderChange, 9.6);
+    assert_eq!((found.cause, found.broker), (Unexplained, None));
+    assert!(found.evidence.starts_with("leader change at 9.6 s"), "{found:?}");
+    assert_eq!([5.0, 11.1].map(|at| with(EventKind::LeaderChange, at).cause), [Queueing; 2]);
+    assert_eq!(with(EventKind::Rebalance, 9.6).cause, Queueing);
+}
+
+#[test]
+fn a_possible_wait_for_the_transaction_coordinator_is_not_queueing() {
+    let load = LoadContext { is_transactional: true, ..LOAD };
+    let causes = ["append", "parse", "flush"]
+        .map(|stage| diagnose(PEAK, load, &[history(1, slow(10.5, stage))]).cause);
+    assert_eq!(causes, [Unexplained, Unexplained, Disk]);
 }
