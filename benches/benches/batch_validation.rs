@@ -4,9 +4,9 @@
 
 use std::hint::black_box;
 
+use base::record::{BatchBuilder, BatchHeader, Codec, HEADER_BYTES, Records, validate};
 use benches::{NOW_MS, batch, compare, limits};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use engine::record::{BatchBuilder, BatchHeader, Codec, HEADER_BYTES, Records, validate};
 
 /// Where the checksum's bytes begin: with the attributes.
 const CRC_FROM: usize = 21;

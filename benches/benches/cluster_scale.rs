@@ -6,14 +6,14 @@ use std::alloc::System;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use engine::base::NodeId;
-use engine::config::BrokerSettings;
-use engine::controller::{
+use base::NodeId;
+use cluster::controller::{
     ControllerContext, CreateTopic, complete_reassignments, create_topics, fence_records, pending_elections,
     preferred_leader_records, raise_replication,
 };
-use engine::metadata::storage::{decode_snapshot, encode_snapshot};
-use engine::metadata::{Image, MetadataRecord, PartitionState};
+use metadata::config::BrokerSettings;
+use metadata::storage::{decode_snapshot, encode_snapshot};
+use metadata::{Image, MetadataRecord, PartitionState};
 use sim::crowd::{ClusterShape, LargeCluster, REAL};
 use stats_alloc::StatsAlloc;
 use uuid::Uuid;

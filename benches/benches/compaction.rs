@@ -4,12 +4,12 @@
 
 use std::hint::black_box;
 
+use base::record::{BatchBuilder, BatchHeader, Codec};
+use base::{LeaderEpoch, Offset, WallMs};
 use benches::SeededRng;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use engine::base::{LeaderEpoch, Offset, WallMs};
-use engine::log::ProducerTable;
-use engine::log::cleaner::{OffsetMap, OffsetMapBuilder, RecordFilter, Round};
-use engine::record::{BatchBuilder, BatchHeader, Codec};
+use storage::log::ProducerTable;
+use storage::log::cleaner::{OffsetMap, OffsetMapBuilder, RecordFilter, Round};
 
 /// As in the product.
 #[global_allocator]
@@ -47,12 +47,12 @@ fn compact(batches: &[Vec<u8>], out: &mut Vec<u8>) -> u64 {
     let mut fill =
         OffsetMapBuilder::new(OffsetMap::new(Offset(0), end, 128 << 20, 900_000, 7), Offset(0), Vec::new());
     for batch in batches {
-        assert!(engine::record::crc_matches(batch) && fill.visit(batch));
+        assert!(base::record::crc_matches(batch) && fill.visit(batch));
     }
     let round = Round::new(fill.finish(), &ProducerTable::new(), WallMs(0), DAY_MS);
     let mut survivors = RecordFilter::new(&round, Vec::new());
     for batch in batches {
-        assert!(engine::record::crc_matches(batch));
+        assert!(base::record::crc_matches(batch));
         out.clear();
         survivors.visit(batch, out);
         black_box(&out);

@@ -7,16 +7,16 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
+use base::record::{BatchBuilder, Codec};
+use base::{CoreId, LeaderEpoch, Now, PartitionKey, TopicId, WallMs};
 use benches::{SeededRng, real_dir};
-use engine::base::{CoreId, LeaderEpoch, Now, PartitionKey, TopicId, WallMs};
-use engine::config::{CleanerSettings, Cleanup, TopicSettings};
-use engine::partition::HostedPartition;
-use engine::record::{BatchBuilder, Codec};
-use engine::shard::{AppendError, Shard, ShardSettings};
 use futures_util::future::{join4, select};
-use sim::recover;
-use store::runtime::{ExecutorSettings, sleep, start};
-use store::{DiskSettings, RingDisk};
+use metadata::config::{CleanerSettings, Cleanup, TopicSettings};
+use runtime::executor::{ExecutorSettings, sleep, start};
+use runtime::{DiskSettings, RingDisk};
+use sim_machine::recover;
+use storage::partition::HostedPartition;
+use storage::shard::{AppendError, Shard, ShardSettings};
 
 /// As in the product.
 #[global_allocator]

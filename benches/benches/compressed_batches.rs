@@ -3,9 +3,9 @@
 
 use std::hint::black_box;
 
+use base::record::{BatchBuilder, BatchValidator, Codec, Compression};
 use benches::{NOW_MS, SeededRng, compare, limits};
 use criterion::{Criterion, criterion_group, criterion_main};
-use engine::record::{BatchBuilder, BatchValidator, Codec, Compression};
 
 const PACKED: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 

@@ -8,13 +8,13 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
+use base::io::{BLOCK, IO_BYTES_MAX};
 use benches::on_core::{commit, written};
 use benches::{compare, real_dir};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use engine::io::{BLOCK, IO_BYTES_MAX};
+use runtime::executor::{Executor, ExecutorSettings, start};
+use runtime::{DiskSettings, RingDisk};
 use rustix::fs::OFlags;
-use store::runtime::{Executor, ExecutorSettings, start};
-use store::{DiskSettings, RingDisk};
 
 const GROUPS: [usize; 3] = [16 * 1024, 64 * 1024, 256 * 1024];
 const FILE_BYTES: u64 = 32 << 20;

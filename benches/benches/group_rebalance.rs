@@ -6,15 +6,15 @@ use std::collections::BTreeSet;
 use std::hint::black_box;
 use std::time::Duration;
 
+use base::{CoreId, Instant, NodeId, Now, PartitionKey, TopicId, WallMs};
 use bytes::Bytes;
-use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
-use engine::base::{CoreId, Instant, NodeId, Now, PartitionKey, TopicId, WallMs};
-use engine::config::GroupSettings;
-use engine::group::{
+use coordinator::group::{
     ConsumerHeartbeatRequest, Coordinator, Effect, GroupRequest, GroupResponse, JoinGroupRequest,
     JoinGroupResponse, MemberRef, Protocol, SyncGroupRequest, Token,
 };
-use engine::metadata::{Image, MetadataRecord, PartitionState, Position};
+use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
+use metadata::config::GroupSettings;
+use metadata::{Image, MetadataRecord, PartitionState, Position};
 use uuid::Uuid;
 
 const MEMBERS: usize = 100;
@@ -152,7 +152,7 @@ fn classic_sync(world: &mut World) -> Vec<JoinGroupResponse> {
         })
         .collect();
     for (Token(token), member) in &joined {
-        let part = |m: &engine::group::JoinedMember| (m.id.clone(), Bytes::from_static(&[0; 60]));
+        let part = |m: &coordinator::group::JoinedMember| (m.id.clone(), Bytes::from_static(&[0; 60]));
         world.ask(
             *token,
             GroupRequest::Sync(SyncGroupRequest {

@@ -3,11 +3,11 @@
 
 use std::hint::black_box;
 
+use base::Offset;
+use base::record::BatchHeader;
 use benches::compare;
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
-use engine::base::Offset;
-use engine::log::index::{Entry, IndexSearch, IndexTail, Lookup, OffsetEntry, SearchStep};
-use engine::record::BatchHeader;
+use storage::log::index::{Entry, IndexSearch, IndexTail, Lookup, OffsetEntry, SearchStep};
 
 /// An entry every 4 KiB: the index of a segment of 2 MiB and of 1 GiB.
 const SIZES: [u32; 2] = [512, 262_144];
@@ -26,7 +26,7 @@ fn in_memory(entries: u32) -> IndexTail {
     let mut header = *BatchHeader::peek(&batch).expect("a batch");
     let mut tail = IndexTail::new(Offset(0));
     for i in 0..entries {
-        header.stamp(Offset(i64::from(i * RECORDS_PER_ENTRY)), engine::base::LeaderEpoch(0));
+        header.stamp(Offset(i64::from(i * RECORDS_PER_ENTRY)), base::LeaderEpoch(0));
         assert!(tail.on_batch(&header, i * batch.len() as u32, 0));
     }
     tail

@@ -3,10 +3,10 @@
 
 use std::hint::black_box;
 
+use base::{LeaderEpoch, Offset, WallMs};
 use benches::{batch, compare, key};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use engine::base::{LeaderEpoch, Offset, WallMs};
-use engine::journal::{BatchPlacement, FrameBuilder};
+use storage::journal::{BatchPlacement, FrameBuilder};
 
 const BATCHES: usize = 16;
 
@@ -24,7 +24,7 @@ impl Buffers {
 struct Group {
     frame: FrameBuilder<Vec<u8>>,
     buffers: Buffers,
-    spare: Vec<engine::journal::FrameEntry>,
+    spare: Vec<storage::journal::FrameEntry>,
     sequence: u64,
 }
 

@@ -7,13 +7,13 @@ use std::hint::black_box;
 use std::pin::Pin;
 use std::task::{Context, Waker};
 
+use base::{CoreId, LeaderEpoch, Now, Offset};
 use benches::{batch, compare, key, ready};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use engine::base::{CoreId, LeaderEpoch, Now, Offset};
-use engine::config::TopicSettings;
-use engine::partition::HostedPartition;
-use engine::shard::{AppendError, Shard, ShardSettings};
-use sim::{NullDisk, recover};
+use metadata::config::TopicSettings;
+use sim_machine::{NullDisk, recover};
+use storage::partition::HostedPartition;
+use storage::shard::{AppendError, Shard, ShardSettings};
 
 const PARTITIONS: i32 = 16;
 const POOL: usize = 32 << 20;

@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use benches::{batch, real_dir};
+use sim::SimNode;
 use sim::node::{Connection, setup};
-use sim::{SimNode, World};
+use sim_machine::World;
 use wire::{ApiKey, ErrorCode, List, Message, Reader, Records, create_topics, produce};
 
 /// Before anything is counted, every list has its size.

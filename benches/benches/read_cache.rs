@@ -5,13 +5,13 @@ use std::os::fd::AsFd;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use base::io::{BLOCK, Disk, IO_BYTES_MAX};
 use benches::on_core::{self, commit, cpu_time, quantile_us, stay_on_one_cpu, written};
 use benches::real_dir;
-use engine::io::{BLOCK, Disk, IO_BYTES_MAX};
 use futures_util::future::{join, join_all};
+use runtime::executor::{RingKind, sleep};
+use runtime::{Chunk, File, RingDisk};
 use rustix::fs::{Advice, fadvise};
-use store::runtime::{RingKind, sleep};
-use store::{Chunk, File, RingDisk};
 
 /// As the broker has it.
 #[global_allocator]
@@ -119,7 +119,7 @@ fn spread(values: impl Iterator<Item = f64>) -> String {
 
 fn main() {
     // Else the pool would shrink into the allocator, and grow from there.
-    store::heap::give_back_at_once();
+    runtime::heap::give_back_at_once();
     let (cpu, dir) = (stay_on_one_cpu(), real_dir());
     let path = dir.path().join("segment");
     let rounds = on_core::run(cpu, RingKind::of_kernel(), dir.path(), |disk| async move {

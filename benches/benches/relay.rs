@@ -8,9 +8,9 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use base::io::BLOCK;
 use benches::on_core::quantile_us;
 use benches::real_dir;
-use engine::io::BLOCK;
 use rustix::thread::{CpuSet, sched_setaffinity};
 
 const ROUNDS: usize = 7;

@@ -6,11 +6,11 @@ use std::os::unix::fs::FileExt;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use base::io::{BLOCK, Disk, IO_BYTES_MAX};
 use benches::on_core::{self, chunk, commit, cpu_time, quantile_us, stay_on_one_cpu, written};
 use benches::real_dir;
-use engine::io::{BLOCK, Disk, IO_BYTES_MAX};
-use store::runtime::{RingKind, sleep, spawn};
-use store::{File, RingDisk, fairness};
+use runtime::executor::{RingKind, sleep, spawn};
+use runtime::{File, RingDisk, fairness};
 
 const PERIOD: Duration = Duration::from_millis(2);
 const MOMENTS: u32 = 3000;

@@ -30,9 +30,8 @@ use std::future::Future;
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
-use engine::base::{PartitionKey, TopicId, WallMs};
-use engine::record::{BatchBuilder, Codec, Limits, TimestampType};
-
+use base::record::{BatchBuilder, Codec, Limits, TimestampType};
+use base::{PartitionKey, TopicId, WallMs};
 pub use random::SeededRng;
 
 /// A batch of `records` records with values of `value_bytes` bytes, at time `timestamp` (ms).

@@ -4,10 +4,10 @@ use std::future::Future;
 use std::path::Path;
 use std::time::Duration;
 
-use engine::io::{Disk, FileName, IO_BYTES_MAX, Open};
+use base::io::{Disk, FileName, IO_BYTES_MAX, Open};
+use runtime::executor::{Cpu, ExecutorSettings, RingKind, start};
+use runtime::{Chunk, DiskSettings, File, RingDisk};
 use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
-use store::runtime::{Cpu, ExecutorSettings, RingKind, start};
-use store::{Chunk, DiskSettings, File, RingDisk};
 
 /// Holds this thread and all that it starts to the CPU that it is on, as the lab holds a broker. That CPU.
 ///

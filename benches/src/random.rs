@@ -1,6 +1,6 @@
 //! Keys and values of chance, the same in each run.
 
-use sim::Random;
+use sim_machine::Random;
 
 /// A generator of numbers.
 #[derive(Debug)]

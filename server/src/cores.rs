@@ -13,8 +13,8 @@
 
 use std::num::NonZero;
 
+use runtime::executor::Cpu;
 use rustix::thread::{CpuSet, sched_getaffinity};
-use store::runtime::Cpu;
 
 /// No machine has more.
 const CPUS_MAX: usize = 1024;

@@ -1,76 +1,20 @@
-//! The deterministic simulator, which runs the real engine on simulated disks, networks and clocks and injects
+//! The deterministic simulator, which runs the real broker on the simulated machines of `sim-machine` and injects
 //! faults.
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | [`world`] | [`World`]: one machine, with an executor, virtual time and disks; it can crash and restart |
-//! | [`universe`] | [`Universe`]: several machines that share a virtual clock |
-//! | [`network`] | [`Net`]: connections between machines, which can be refused, stall or break |
-//! | [`disk`] | [`SimDisk`]: implements `engine::io::Disk` |
-//! | `device`, `bandwidth` | misdirected writes, and the bandwidth cap ([`WriteCap`]) |
-//! | `file`, `descriptor`, `in_flight` | tracking of open files and in-flight writes |
-//! | [`node`], [`runtime`] | [`SimNode`]: a complete broker in a world, with Kafka client connections |
+//! | [`node`] | [`SimNode`]: a complete broker on a simulated machine, with Kafka client connections |
 //! | [`share_session`] | the client side of a share session |
-//! | [`start`] | recovers a broker's storage without starting the rest of the broker |
-//! | [`null`] | [`NullDisk`]: discards all data, so that benchmarks measure only the engine |
-//! | [`storage`], `inode` | directory entries and file contents, split into durable and cached state |
-//! | `volume` | one of a machine's disks |
-//! | `memory` | the I/O buffer pool |
-//! | `trace` | the event trace and its hash |
 //! | [`quorum`] | simulation of the metadata quorum alone |
 //! | [`crowd`] | one real broker among many stubs, for scale measurements |
 //! | [`run`] | seeded workloads, crashes and invariant checks |
-//! | [`faults`] | disk fault configuration |
-//! | `tamper` | disk snapshots, rollback and file corruption |
-//! | [`contract`] | tests that both the simulated and the real I/O layer must pass |
-//! | `clock_model` | bounds on the wall-clock time that a broker may trust |
-//! | [`sites`] | enables buggify sites, which force rare code paths |
-//! | [`random`] | the seeded random number generator |
 //!
-//! A run uses no additional threads, no real clock and no randomness other than its seed. The same seed always
-//! produces the same run, including its crashes and lost writes.
+//! The same seed always produces the same run, including its crashes and lost writes.
 
-mod bandwidth;
-mod clock_model;
-pub mod contract;
 pub mod crowd;
-mod descriptor;
-mod device;
-pub mod disk;
-pub mod faults;
-mod file;
-mod in_flight;
-mod inode;
-mod memory;
-pub mod network;
 pub mod node;
-pub mod null;
 pub mod quorum;
-pub mod random;
 pub mod run;
-pub mod runtime;
 pub mod share_session;
-pub mod sites;
-pub mod start;
-pub mod storage;
-mod tamper;
-mod trace;
-pub mod universe;
-mod volume;
-pub mod world;
 
-pub use bandwidth::WriteCap;
-pub use disk::SimDisk;
-pub use faults::{Faults, SilentFault};
-pub use inode::PageCorruption;
-pub use memory::joined;
-pub use network::Net;
 pub use node::SimNode;
-pub use null::NullDisk;
-pub use random::Random;
-pub use runtime::SimRuntime;
-pub use start::{Recovered, recover};
-pub use storage::Counters;
-pub use tamper::{Corruption, DiskSnapshot};
-pub use universe::Universe;
-pub use world::World;

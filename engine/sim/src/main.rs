@@ -18,8 +18,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use base::Bug;
 use clap::{Parser, ValueEnum};
-use engine::base::Bug;
 use sim::run::cluster::features::{Feature, FeatureOverrides};
 use sim::run::keep::ActSelection;
 use sim::run::plan::Plan;
@@ -155,7 +155,7 @@ impl Kind {
     /// The plan of a seed. Also plants the chosen bug on the calling thread.
     fn plan(&self, seed: u64) -> Box<dyn SimulationPlan> {
         #[cfg(all(feature = "planted", debug_assertions))]
-        engine::base::plant(self.plant);
+        base::plant(self.plant);
         let mut plan = self.draw(seed);
         if let Some(event) = &self.aim {
             plan.aim_at(event);
@@ -292,7 +292,7 @@ fn one(args: &Args) -> ExitCode {
 /// Adds the brokers' log lines to the trace, with the virtual time and the ID of the broker.
 fn print_broker_logs() {
     let timer: fn(&mut Writer<'_>) -> std::fmt::Result = |writer| {
-        let (machine, time) = sim::universe::current_step();
+        let (machine, time) = sim_machine::universe::current_step();
         write!(writer, "{:>12.3} ms    broker {}", time.as_secs_f64() * 1e3, machine + 1)
     };
     tracing_subscriber::fmt().with_timer(timer).with_ansi(false).with_target(false).init();

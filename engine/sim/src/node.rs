@@ -9,24 +9,23 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::base::{CoreId, Signal};
-use engine::config::{BrokerSettings, Layer, Listener, Origin};
-use engine::controller::BootstrapUsers;
-use engine::io::DiskResult;
+use base::io::DiskResult;
+use base::{CoreId, Signal};
+use cluster::controller::BootstrapUsers;
 use engine::node::{
     BootError, Booted, Client, ClientSecurity, CloseReason, ClusterArgs, Core, CoreArgs, CoreError,
     CoreSizes, DirectoryStatus, FrameOutcome, LastWrite, LogDir, LogDirFailure, MigratingConnection, Outbox,
     OutboxSocket, PeerSetup, ReadMemoryPressure, RecordBytes, RequestHandler, Service, Setup, StartupError,
     boot_broker, open_core, start_cores,
 };
-use engine::shard::SpaceTurns;
+use metadata::config::{BrokerSettings, Layer, Listener, Origin};
+use sim_machine::disk::SimDisk;
+use sim_machine::network::Net;
+use sim_machine::runtime::{SimRuntime, Socket};
+use sim_machine::world::World;
+use storage::shard::SpaceTurns;
 use uuid::Uuid;
 use wire::{ApiKey, Message, Reader, RequestHeader, ResponseHeader, Writer};
-
-use crate::disk::SimDisk;
-use crate::network::Net;
-use crate::runtime::{SimRuntime, Socket};
-use crate::world::World;
 
 /// The maximum delay of a cross-core message in microseconds.
 const MAIL_US_MAX: u64 = 50;

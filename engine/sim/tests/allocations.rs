@@ -7,13 +7,13 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use engine::base::{CoreId, LeaderEpoch, Now, Offset, PartitionKey, ProducerEpoch, ProducerId, TopicId};
-use engine::config::TopicSettings;
-use engine::partition::HostedPartition;
-use engine::record::{BatchBuilder, Codec};
-use engine::shard::{AppendError, ShardSettings};
-use sim::{NullDisk, recover};
+use base::record::{BatchBuilder, Codec};
+use base::{CoreId, LeaderEpoch, Now, Offset, PartitionKey, ProducerEpoch, ProducerId, TopicId};
+use metadata::config::TopicSettings;
+use sim_machine::{NullDisk, recover};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
+use storage::partition::HostedPartition;
+use storage::shard::{AppendError, ShardSettings};
 
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;

@@ -12,14 +12,13 @@ mod lies;
 
 use std::sync::{Mutex, PoisonError};
 
-use engine::base::{Bug, plant};
+use base::{Bug, plant};
+use lies::{BASES, SEEDS_MAX};
 use sim::quorum;
 use sim::run::cluster::features::{Feature, FeatureOverrides};
 use sim::run::plan::Plan;
 use sim::run::search::cores;
 use sim::run::{SimulationPlan, broker, cluster, transactions};
-
-use lies::{BASES, SEEDS_MAX};
 
 /// A bug, the seeds that it took from one base, and what was seen.
 struct Found {

@@ -8,11 +8,11 @@
 
 use std::time::Duration;
 
+use base::Instant;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use super::session::{PartitionFetchParams, PartitionFetchStatus, Session, TopicRef};
-use crate::base::Instant;
 
 /// A session gives way to any other once it was idle for this long; one younger than this gives way to
 /// none.

@@ -2,10 +2,9 @@
 
 use std::rc::Rc;
 
+use base::TopicId;
 use rustc_hash::FxHashMap;
 use slab::Slab;
-
-use crate::base::TopicId;
 
 /// Bytes that a partition of a session takes, its share of maps and lists that double included.
 const PARTITION_BYTES: usize = 160;

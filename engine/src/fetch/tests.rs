@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use base::{Instant, TopicId};
+
 use super::*;
-use crate::base::{Instant, TopicId};
 
 const LIMITS: SessionLimits = SessionLimits { slots: 3, bytes_max: 1 << 20 };
 

@@ -2,15 +2,16 @@
 
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::{Bug, CoreId, PartitionKey, planted};
+use cluster::controller::is_quorum_recovery;
+use metadata::Image;
+use metadata::config::TopicSettings;
+
 use super::catalog::TopicEntry;
 use super::core::Core;
 use super::keep_replicas::keep_hosted_replicas;
 use super::quorum::publisher::MetadataListener;
-use crate::base::{Bug, CoreId, PartitionKey, planted};
-use crate::config::TopicSettings;
-use crate::controller::is_quorum_recovery;
-use crate::io::Runtime;
-use crate::metadata::Image;
 
 impl<R: Runtime> Core<R> {
     /// Applies a newer metadata image. It creates new local partitions, updates settings and roles, drops partitions

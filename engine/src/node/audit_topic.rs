@@ -6,13 +6,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::CoreId;
+use base::io::Runtime;
+use base::record::{BatchBuilder, Codec};
+use metadata::security::AuditEvent;
+
 use super::core::Core;
 use super::peers::rpc_message::RpcMessage;
-use super::requests::internal_topics::create_if_missing;
-use crate::base::CoreId;
-use crate::io::Runtime;
-use crate::record::{BatchBuilder, Codec};
-use crate::security::AuditEvent;
+use super::requests::common::internal_topics::create_if_missing;
 
 /// How often queued events are sent.
 const SEND_INTERVAL: Duration = Duration::from_millis(200);

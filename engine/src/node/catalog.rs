@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use base::{Bug, PartitionKey, SharedMap, TopicId, planted};
+use coordinator::group::partition_of;
+use metadata::config::{BrokerSettings, ConfigError, ShareGroupConfig, TopicSettings, topic};
+use metadata::security::Authorizer;
+use metadata::{ConfigResource, Image, Partition, Topic};
+use storage::partition::HostedPartition;
 use uuid::Uuid;
 
 use super::process::Node;
-use crate::base::{Bug, PartitionKey, SharedMap, TopicId, planted};
-use crate::config::{BrokerSettings, ConfigError, ShareGroupConfig, TopicSettings, topic};
-use crate::group::partition_of;
-use crate::metadata::{ConfigResource, Image, Partition, Topic};
-use crate::partition::HostedPartition;
-use crate::security::Authorizer;
 
 /// A topic and its effective settings.
 #[derive(Debug)]

@@ -5,9 +5,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
 use auth::token::KeySet;
+use metadata::security::Meters;
 use uuid::Uuid;
-
-use crate::security::Meters;
 
 /// The authentication and quota state that all cores of a broker share.
 #[derive(Debug, Default)]

@@ -2,10 +2,10 @@
 
 use std::rc::Rc;
 
+use base::io::Runtime;
 use smallvec::SmallVec;
 
 use super::core::Core;
-use crate::io::Runtime;
 
 impl<R: Runtime> Core<R> {
     /// Sends the produce and replication responses that each commit releases. Runs until its task is cancelled.

@@ -6,7 +6,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{CoreId, Instant, LogRateLimiter, Now, PartitionKey, Signal};
 use futures_util::future::join_all;
+use metadata::{BrokerSession, Partition};
+use storage::shard::Shard;
 
 use super::catalog::{Catalog, TopicEntry};
 use super::mailbox::message::{CoreMessage, CoreTask, Mailbox};
@@ -15,10 +19,6 @@ use super::measure::counters::Counters;
 use super::measure::stages::StageClocks;
 use super::measure::topic_traffic::TopicTraffic;
 use super::process::Node;
-use crate::base::{CoreId, Instant, LogRateLimiter, Now, PartitionKey, Signal};
-use crate::io::Runtime;
-use crate::metadata::{BrokerSession, Partition};
-use crate::shard::Shard;
 
 /// The bottom layer of a core. It depends on no component.
 pub struct CoreContext<R: Runtime> {

@@ -5,6 +5,13 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use base::io::{Disk, READERS_SHARE, Runtime};
+use base::record::BatchValidator;
+use base::{CoreId, Instant, Now};
+use coordinator::{group, txn};
+use metadata::security::Audit;
+use storage::shard::Shard;
+
 use super::catalog::Catalog;
 use super::connection::buffers::Buffers;
 use super::connection::client::MigratingConnection;
@@ -42,13 +49,7 @@ use super::sync::local_lock::LocalLock;
 use super::sync::offload::OffloadLimiter;
 use super::transactions::markers::MarkerWriter;
 use super::transactions::run::Transactions;
-use crate::base::{CoreId, Instant, Now};
 use crate::fetch::{SessionCache, SessionLimits};
-use crate::io::{Disk, READERS_SHARE, Runtime};
-use crate::record::BatchValidator;
-use crate::security::Audit;
-use crate::shard::Shard;
-use crate::{group, txn};
 
 /// All state owned by one core. Only that core's thread accesses it.
 pub struct Core<R: Runtime> {
@@ -314,7 +315,7 @@ impl<R: Runtime> Core<R> {
     /// The cluster ID that clients see.
     #[must_use]
     pub fn cluster_name(&self) -> String {
-        crate::metadata::cluster_name::effective(self.catalog().image(), self.node.cluster)
+        metadata::cluster_name::effective(self.catalog().image(), self.node.cluster)
     }
 
     /// See [`CoreContext::begin_work`].

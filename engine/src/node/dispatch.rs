@@ -2,15 +2,16 @@
 
 use std::rc::Rc;
 
+use base::CoreId;
+use base::io::{Link, Runtime};
+use cluster::peer::ConnectingBroker;
+
 use super::controller::state::VoterCandidacy;
 use super::core::Core;
 use super::mailbox::message::CoreMessage;
 use super::peers::accept::DirectConnectionHandler;
 use super::peers::queues::PeerMessage;
 use super::peers::rpc_message::RpcMessage;
-use crate::base::CoreId;
-use crate::io::{Link, Runtime};
-use crate::peer::ConnectingBroker;
 
 impl<R: Runtime> Core<R> {
     /// Handles messages from another core in the order in which they were sent.

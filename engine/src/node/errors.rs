@@ -2,16 +2,16 @@
 
 use std::borrow::Cow;
 
+use base::record::{BatchError, BatchErrorKind};
+use cluster::controller::{ControllerError, ControllerErrorKind};
+use coordinator::group::GroupError;
+use storage::log::producers::ProducerError;
+use storage::shard::{AppendError, DeleteRecordsError, FetchError};
 use wire::ErrorCode;
 
 use super::coordinators::host::CoordinatorNotReady;
 use super::quorum::error::ControlError;
-use crate::controller::{ControllerError, ControllerErrorKind};
 use crate::fetch::SessionError;
-use crate::group::GroupError;
-use crate::log::producers::ProducerError;
-use crate::record::{BatchError, BatchErrorKind};
-use crate::shard::{AppendError, DeleteRecordsError, FetchError};
 
 /// A Kafka error code with a human-readable message.
 pub(crate) type ApiError = (ErrorCode, String);

@@ -8,12 +8,13 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use base::io::{Disk, FileName};
+use base::{Bug, planted};
+use cluster::controller::{is_quorum_recovery, spans_quorum_recovery};
+use metadata::{Image, UNCOMMITTED_DIRECTORY};
+use storage::shard::checkpointed_epochs;
+
 use super::process::Node;
-use crate::base::{Bug, planted};
-use crate::controller::{is_quorum_recovery, spans_quorum_recovery};
-use crate::io::{Disk, FileName};
-use crate::metadata::{Image, UNCOMMITTED_DIRECTORY};
-use crate::shard::checkpointed_epochs;
 
 /// Returns `new` without the directory changes since `old` that this process did not make.
 pub(super) fn keep_hosted_replicas(node: &Node, old: &Image, new: &Image) -> Image {

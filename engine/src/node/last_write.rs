@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::base::Instant;
+use base::Instant;
 
 /// The broker is idle after this long without a write.
 const IDLE_AFTER: Duration = Duration::from_secs(1);

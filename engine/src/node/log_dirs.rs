@@ -3,14 +3,14 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use base::CoreId;
+use cluster::controller::LocalCordon;
+use metadata::config::BrokerSettings;
+use metadata::{BrokerDirectory, DirectoryHealth, locate};
+use storage::shard::SpaceTurns;
 use uuid::Uuid;
 
 use super::directory_status::DirectoryStatus;
-use crate::base::CoreId;
-use crate::config::BrokerSettings;
-use crate::controller::LocalCordon;
-use crate::metadata::{BrokerDirectory, DirectoryHealth, locate};
-use crate::shard::SpaceTurns;
 
 /// One log directory.
 #[derive(Clone, Debug)]

@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
+use base::{CoreId, NodeId, PartitionKey};
+use metadata::config::{BrokerSettings, Listener};
+use metadata::{Image, MoveIntent, Partition, ProgressFile, ReplicaKey, StartHistory};
+use storage::shard::StartCounter;
 use uuid::Uuid;
 
-use crate::base::{CoreId, NodeId, PartitionKey};
-use crate::config::{BrokerSettings, Listener};
-use crate::metadata::{Image, MoveIntent, Partition, ProgressFile, ReplicaKey, StartHistory};
 use crate::node::clients::ClientSecurity;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::directory_status::DirectoryStatus;
 use crate::node::log_dirs::LogDirs;
 use crate::node::share_sessions::ShareSessions;
-use crate::shard::StartCounter;
 use crate::telemetry::ClientTelemetry;
 
 /// The broker's identity and startup settings, shared by all cores. Only `slots`, `clients`, `is_unreachable`,

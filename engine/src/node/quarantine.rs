@@ -4,14 +4,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::PartitionKey;
+use base::io::Runtime;
+use cluster::controller::decline_leadership;
+use metadata::BrokerSession;
+use storage::shard::DISCREPANCY_REMEDY;
+
 use super::catalog::Catalog;
 use super::core::Core;
 use super::quorum::change_log::ChangeCause;
-use crate::base::PartitionKey;
-use crate::controller::decline_leadership;
-use crate::io::Runtime;
-use crate::metadata::BrokerSession;
-use crate::shard::DISCREPANCY_REMEDY;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -2,10 +2,11 @@
 
 use std::rc::Rc;
 
+use base::CoreId;
+use base::io::Runtime;
+
 use super::core::Core;
 use super::mailbox::message::{CoreMessage, core_task};
-use crate::base::CoreId;
-use crate::io::Runtime;
 
 /// The random bits in a session id. This leaves space to add the core index and stay below 2^31.
 const ID_BITS: u32 = 30;

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::{DiskResult, Runtime};
+use base::{CoreId, TopicId};
+use cluster::controller::{LogReport, is_quorum_recovery, may_truncate_acknowledged};
+use metadata::{Image, PartitionState};
+use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
+
 use super::core::Core;
-use crate::base::{CoreId, TopicId};
-use crate::controller::{LogReport, is_quorum_recovery, may_truncate_acknowledged};
-use crate::io::{DiskResult, Runtime};
-use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
-use crate::metadata::{Image, PartitionState};
 
 /// The directory is polled because operators remove entries while the broker runs.
 const SCAN_INTERVAL: Duration = Duration::from_secs(10);

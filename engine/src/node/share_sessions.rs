@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use base::PartitionKey;
 use wire::ErrorCode;
 
 use super::limits::SHARE_SESSION_PARTITIONS_MAX;
-use crate::base::PartitionKey;
 
 /// The epoch of a request that opens a session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;

@@ -8,16 +8,16 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::Signal;
+use base::io::{DiskFault, Runtime};
 use futures_util::future::join_all;
+use metadata::{Image, Partition};
+use storage::shard::StartCounter;
 
 use super::context::CoreContext;
 use super::last_write::LastWrite;
 use super::process::Node;
 use super::sync::local_lock::LocalLock;
-use crate::base::Signal;
-use crate::io::{DiskFault, Runtime};
-use crate::metadata::{Image, Partition};
-use crate::shard::StartCounter;
 
 /// The interval under load. Each advance replaces one small file per data directory and two in the metadata directory.
 const ADVANCE_INTERVAL: Duration = Duration::from_secs(5);

@@ -5,6 +5,8 @@
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
+use base::NodeId;
+use base::io::Runtime;
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, join_all};
 
@@ -12,8 +14,6 @@ use super::context::CoreContext;
 use super::limits::STATUS_TIMEOUT;
 use super::peers::queues::{PeerCore, PeerRpc};
 use super::peers::rpc_message::RpcMessage;
-use crate::base::NodeId;
-use crate::io::Runtime;
 
 /// The most reports in progress. Further queries get no report, so they cannot pile up behind a stalled disk.
 const REPORTS_MAX: usize = 8;

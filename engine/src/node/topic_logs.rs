@@ -1,11 +1,12 @@
 //! Per-topic log statistics of one core, collected on demand. The collection can yield after each topic so that it does
 //! not delay requests.
 
+use base::PartitionKey;
+use base::io::Runtime;
+use storage::shard::LogStats;
+
 use super::core::Core;
 use super::measure::topic_traffic::ClientTraffic;
-use crate::base::PartitionKey;
-use crate::io::Runtime;
-use crate::shard::LogStats;
 
 /// Log statistics for the partitions of one topic on one core.
 #[derive(Clone, Debug)]

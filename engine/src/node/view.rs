@@ -14,9 +14,10 @@
 
 use std::sync::atomic::Ordering;
 
+use base::{CoreId, NodeId, PartitionKey};
+use metadata::{Image, Partition};
+
 use super::process::{CoreDirect, Node};
-use crate::base::{CoreId, NodeId, PartitionKey};
-use crate::metadata::{Image, Partition};
 
 /// The lowest core node id. Every valid `node.id` is below it.
 const CORE_NODE_ID_BASE: i32 = 1 << 20;

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use metadata::cluster_name::base64_url;
+
 use super::protobuf::{FieldValue, Fields, MalformedMessage};
 use super::subscriptions::{ClientInstance, ClientSubscription};
-use crate::metadata::cluster_name::base64_url;
 
 /// The memory for one client's series. About 5,000 typical series fit.
 pub(super) const INSTANCE_BYTES_MAX: usize = 1024 * 1024;

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use base::Instant;
+use base::record::{Codec, InflateError, inflate};
+use metadata::NamedConfigs;
 use uuid::Uuid;
 use wire::ErrorCode;
 
 use super::series::{ConvertedPush, Series, convert};
 use super::subscriptions::{ClientInstance, ClientSubscription, SubscriptionCache};
-use crate::base::Instant;
-use crate::metadata::NamedConfigs;
-use crate::record::{Codec, InflateError, inflate};
 
 /// The compression types that clients may use and their IDs, in order of preference.
 pub const ACCEPTED_CODECS: [(i8, Codec); 4] =

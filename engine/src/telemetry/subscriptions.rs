@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use metadata::NamedConfigs;
+use metadata::cluster_name::base64_url;
+use metadata::config::client_metrics::{DEFAULT_INTERVAL_MS, Subscription};
 use uuid::Uuid;
-
-use crate::config::client_metrics::{DEFAULT_INTERVAL_MS, Subscription};
-use crate::metadata::NamedConfigs;
-use crate::metadata::cluster_name::base64_url;
 
 const ALL_METRICS: &str = "*";
 

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::Instant;
+use base::record::compress;
+use metadata::NamedConfigs;
 use uuid::Uuid;
 use wire::ErrorCode;
 
 use super::series::{ATTRIBUTES_MAX, INSTANCE_BYTES_MAX, TEXT_BYTES_MAX};
 use super::store::{INSTANCES_MAX, SERIES_BYTES_MAX};
 use super::{ACCEPTED_CODECS, ClientInstance, ClientSoftware, ClientTelemetry, Push};
-use crate::base::Instant;
-use crate::metadata::NamedConfigs;
-use crate::record::compress;
 
 fn nested(number: u8, content: &[u8]) -> Vec<u8> {
     let (mut out, mut len) = (vec![number << 3 | 2], content.len());

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use engine::record::Codec;
+use base::record::Codec;
 use serde::de::{Deserialize, Deserializer, Visitor};
 
 use crate::load::plan::{Acks, Sizes, Stage, TransactionSize, WeightedSize};

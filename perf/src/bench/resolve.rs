@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use engine::record::Codec;
+use base::record::Codec;
 
 use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::quantity::{AcksArg, Bytes, CodecArg, DurationArg, RatePlan, SettingArg, SizeRange, ThreadsArg};

@@ -18,7 +18,7 @@
 
 use std::io::Write;
 
-use engine::record::{Codec, Deflater, HEADER_BYTES, LOG_OVERHEAD, MAGIC};
+use base::record::{Codec, Deflater, HEADER_BYTES, LOG_OVERHEAD, MAGIC};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
 use super::plan::{Payload, Plan};
@@ -306,7 +306,7 @@ fn put_varint(out: &mut Vec<u8>, mut n: u64) {
 
 #[cfg(test)]
 mod tests {
-    use engine::record::{BatchHeader, Records, crc_matches, payload};
+    use base::record::{BatchHeader, Records, crc_matches, payload};
 
     use super::*;
 
@@ -382,7 +382,7 @@ mod tests {
                 Filler::generate(bytes, 1, &Payload::Random { share: 0.5 }, &mut Random::new(1)).bytes;
             let (mut reused, mut new) = (vec![7], vec![7]);
             compressor.compress(Codec::Lz4, &plain, &mut reused);
-            engine::record::compress(Codec::Lz4, &plain, &mut new);
+            base::record::compress(Codec::Lz4, &plain, &mut new);
             assert!(reused == new, "{bytes} bytes");
         }
     }

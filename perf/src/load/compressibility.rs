@@ -2,7 +2,7 @@
 //!
 //! The ratio depends on the codec and on record and batch sizes, so the search compresses real batches.
 
-use engine::record::Codec;
+use base::record::Codec;
 
 use super::batch_template::{BatchProducer, BatchTemplate, Compressor, Filler};
 use super::profile::Distribution;

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::record::Codec;
+
 use super::access::ConnectionConfig;
 pub use super::keys::KeySpread;
 pub use super::producer_limits::ProducerLimits;
@@ -11,7 +13,6 @@ pub use super::schedule::{Arrivals, Stage};
 pub use super::slice::Slice;
 pub use super::validate::PlanError;
 use super::warm::WarmRule;
-use engine::record::Codec;
 
 /// The most consumers in a run, over all workers.
 pub const CLIENTS_MAX: usize = 100_000;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use engine::record::Codec;
+use base::record::Codec;
 
 use super::plan::{Sizes, WeightedSize};
 use super::topics::Layout;

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use engine::record::Codec;
+use base::record::Codec;
 use rustc_hash::FxHashMap;
 
 use super::batch_template::Filler;

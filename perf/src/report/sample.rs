@@ -258,7 +258,7 @@ fn profile() -> Profile {
             hot(0.211, "libc.so.6", "__memmove_avx512_unaligned_erms"),
             hot(0.128, "[kernel.kallsyms]", "finish_task_switch"),
             hot(0.074, "ringlog", "crc32c::hw_x86_64::crc_u64_parallel3"),
-            hot(0.019, "ringlog", "<engine::log::segments::Segments>::apply"),
+            hot(0.019, "ringlog", "<storage::log::segments::Segments>::apply"),
         ],
     }
 }

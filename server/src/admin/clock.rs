@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use engine::base::ClockReport;
+use base::ClockReport;
 use serde_json::json;
 
 use super::state::CoreReport;

@@ -1,7 +1,7 @@
 //! What is damaged and how far the scrub has come, as JSON: one object a line.
 
-use engine::shard::KnownCorruption;
 use serde_json::{Value, json};
+use storage::shard::KnownCorruption;
 
 use super::state::CoreReport;
 use crate::runtime::Core;

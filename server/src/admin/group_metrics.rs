@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use engine::group::GroupActivity;
+use coordinator::group::GroupActivity;
 use engine::node::limits::{GROUP_SERIES_BYTES_MAX, GROUP_SERIES_MAX};
 use engine::node::{CommitLag, GroupLag, TopicLag};
 use engine::telemetry::escape_label;

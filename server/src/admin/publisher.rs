@@ -5,10 +5,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::base::CoreId;
+use base::CoreId;
 use engine::node::LagTimestampCache;
 use futures_util::future::{Either, select};
-use store::runtime::{Task, sleep, spawn};
+use runtime::executor::{Task, sleep, spawn};
 
 use super::scrape::ScrapeResponse;
 use super::state::AdminState;

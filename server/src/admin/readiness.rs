@@ -6,7 +6,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use engine::base::Instant;
+use base::Instant;
 use engine::node::LogDir;
 
 use super::health::Health;

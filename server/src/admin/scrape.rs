@@ -5,7 +5,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
-use engine::base::CoreId;
+use base::CoreId;
 use engine::node::{GroupLag, TopicLogs};
 use futures_util::task::AtomicWaker;
 

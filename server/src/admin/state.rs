@@ -4,19 +4,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use engine::base::{ClockReport, Instant};
-use engine::metadata::Position;
+use base::{ClockReport, Instant};
 use engine::node::{LogDir, MembershipFault, PartitionCounts};
-use engine::shard::{ScrubReport, ShardStats};
 use engine::telemetry::{ClientTelemetry, TelemetrySnapshot};
+use metadata::Position;
+use storage::shard::{ScrubReport, ShardStats};
 
 use super::clock::ClockAcceptance;
 use super::corruption;
 use super::readiness::Readiness;
 use super::scrape::{ScrapeExchange, ScrapeResponse};
 use super::status::service::StatusService;
-use crate::runtime::Core;
-use crate::runtime::{CloseReason, Histograms, clock};
+use crate::runtime::{CloseReason, Core, Histograms, clock};
 
 /// Relaxed topics that are named on the page; further ones are only counted.
 const RELAXED_NAMED_MAX: usize = 1000;
@@ -142,16 +141,16 @@ impl AdminState {
         report.busy_nanos = thread_cpu_nanos();
         report.counters.clear();
         report.counters.extend(core.counters.all());
-        report.counters.extend(store::runtime::IoCounter::all());
+        report.counters.extend(runtime::executor::IoCounter::all());
         let suppressed = core.context.log_limiter.suppressed_total();
         report.counters.push(("log_lines_suppressed", "Log lines dropped by rate limiting.", suppressed));
         report.closed = std::array::from_fn(|i| core.counters.closed[i].get());
         report.connections = connections;
         report.receive_bytes = core.buffers.held();
         report.lease_bytes = core.leases.held() + core.copy_budget.held();
-        report.zero_copy_pinned_bytes = store::runtime::zero_copy_pinned_bytes();
-        report.io_backend = Some(store::runtime::ring_kind().name());
-        report.disk_ops = store::ops_in_flight();
+        report.zero_copy_pinned_bytes = runtime::executor::zero_copy_pinned_bytes();
+        report.io_backend = Some(runtime::executor::ring_kind().name());
+        report.disk_ops = runtime::ops_in_flight();
         report.commit_waiters = core.purgatory.waiting_for_commit();
         report.mails_waiting = core.context.mailbox.queued();
         report.shard = core.shard.stats();

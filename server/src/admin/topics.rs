@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use engine::shard::LogStats;
-use engine::telemetry::escape_label;
-
-use super::core_metrics::family;
 use engine::node::limits::{PARTITION_SERIES_MAX, TOPIC_SERIES_MAX};
 use engine::node::{ClientTraffic, TopicLogs};
+use engine::telemetry::escape_label;
+use storage::shard::LogStats;
+
+use super::core_metrics::family;
 
 /// One topic over all cores.
 #[derive(Default, Debug)]
@@ -102,7 +102,7 @@ pub(super) fn render(out: &mut String, topics: &BTreeMap<&str, TopicStats>) {
 
 #[cfg(test)]
 mod tests {
-    use engine::base::Offset;
+    use base::Offset;
 
     use super::*;
 

@@ -5,7 +5,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, ToSocketAddrs, UdpSocket};
 
-use engine::config::Layer;
+use metadata::config::Layer;
 
 use super::InvalidConfig;
 

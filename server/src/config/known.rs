@@ -1,6 +1,6 @@
 //! Separates the broker's settings from the other names in Kafka's files and in the environment.
 
-use engine::config::broker;
+use metadata::config::broker;
 
 /// The prefix of the settings that declare config providers.
 pub(super) const PROVIDER_PREFIX: &str = "config.providers.";

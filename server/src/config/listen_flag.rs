@@ -1,6 +1,6 @@
 //! Keeps `--listen` from silently removing the authentication or encryption of the configured listeners.
 
-use engine::config::{BrokerSettings, Layer, Origin, listener_protocol};
+use metadata::config::{BrokerSettings, Layer, Origin, listener_protocol};
 
 use super::InvalidConfig;
 

@@ -25,13 +25,12 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use engine::config::{BrokerSettings, Layer};
-use engine::config::{Origin, broker};
-use store::runtime::{RingKind, ZeroCopyMode};
-
-use crate::cores::CpuSelection;
 use container::Environment;
 use known::{is_known, is_service_link};
+use metadata::config::{BrokerSettings, Layer, Origin, broker};
+use runtime::executor::{RingKind, ZeroCopyMode};
+
+use crate::cores::CpuSelection;
 
 /// A setting that is unknown or cannot be: one sentence.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -67,7 +66,7 @@ pub struct Config {
     /// What was asked for and does not happen, in one line.
     pub warning: Option<String>,
     /// SCRAM users from the environment, which the first start creates.
-    pub initial_users: engine::metadata::Credentials,
+    pub initial_users: metadata::Credentials,
     /// CPUs, one executor each.
     pub cores: CpuSelection,
     /// `server.shards`; 0 derives the count from the CPUs and the memory.
@@ -223,7 +222,7 @@ impl Config {
                 "glommio" => RingKind::Glommio,
                 "epoll" => RingKind::Epoll,
                 // If the probe fails, starting the first core reports the reason.
-                "io_uring" => store::runtime::probe_io_uring().unwrap_or(RingKind::Own),
+                "io_uring" => runtime::executor::probe_io_uring().unwrap_or(RingKind::Own),
                 _ => RingKind::of_kernel(),
             },
             busy_poll: Duration::from_micros(number("server.busy_poll_us")),
@@ -246,7 +245,7 @@ impl Config {
             journal_bytes_first,
             journal_files: number("journal.files") as usize,
             // Empty is no address, and all others were checked.
-            admin: engine::config::address(&text("admin.listen")),
+            admin: metadata::config::address(&text("admin.listen")),
             host_probe: None,
             initial_users: BTreeMap::new(),
             broker,

@@ -8,7 +8,7 @@ use std::path::{Component, Path};
 use auth::config_file;
 use auth::config_provider::{ConfigProvider, ValueLocation, expand};
 use auth::java_regex::JavaRegex;
-use engine::config::Layer;
+use metadata::config::Layer;
 
 use super::InvalidConfig;
 use super::known::PROVIDER_PREFIX as PREFIX;

@@ -1,6 +1,6 @@
 //! `zookeeper.connect` cannot be honoured, and ignoring it would turn each broker of a cluster into a separate cluster.
 
-use engine::config::BrokerSettings;
+use metadata::config::BrokerSettings;
 
 const VARIABLES: [&str; 2] = ["KAFKA_ZOOKEEPER_CONNECT", "KAFKA_CFG_ZOOKEEPER_CONNECT"];
 

@@ -8,8 +8,8 @@ use std::io::ErrorKind;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
-use engine::base::{Instant, Signal};
-use store::runtime::spawn;
+use base::{Instant, Signal};
+use runtime::executor::spawn;
 
 use super::Net;
 use super::socket::{AnySocket, RingSocket, Socket};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use auth::rustls::pki_types::CertificateDer;
 use auth::subject::{MappingRules, distinguished_name};
+use runtime::executor::{Task, sleep, spawn};
 use rustc_hash::FxHashMap;
-use store::runtime::{Task, sleep, spawn};
 
 use super::Net;
 use super::conn::Conn;

@@ -25,14 +25,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::base::{Instant, Signal};
+use base::{Instant, Signal};
+use conn::Conn;
+pub use listener::{ConnectionLimiter, ConnectionLimits, ListenerTls};
+use runtime::executor::sleep;
 use slab::Slab;
 
-pub use listener::{ConnectionLimiter, ConnectionLimits, ListenerTls};
-
 use crate::runtime::{Buffers, CloseReason, Counters, LeaseBudget, StageClocks, clock};
-use conn::Conn;
-use store::runtime::sleep;
 
 /// Limits of the network half of one core.
 #[derive(Clone, Debug)]

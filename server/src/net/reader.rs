@@ -3,7 +3,7 @@
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 
-use engine::base::CoreId;
+use base::CoreId;
 
 use super::conn::Conn;
 use super::inbox::Inbox;
@@ -84,7 +84,7 @@ async fn greet(
             return Err(CloseReason::Login);
         };
         if !wait.is_zero() {
-            store::runtime::sleep(wait).await;
+            runtime::executor::sleep(wait).await;
         }
     }
     let Some(encryption) = encryption else { return Ok(client) };

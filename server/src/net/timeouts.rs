@@ -14,8 +14,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::Instant;
-use store::runtime::sleep;
+use base::Instant;
+use runtime::executor::sleep;
 
 use super::Net;
 use super::conn::Conn;

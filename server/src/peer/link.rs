@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::task::{Context, Poll, ready};
 
-use engine::io::{Link, LinkError, Pieces};
-use engine::peer::{PART_BYTES_MAX, PART_HEADER_BYTES};
+use base::io::{Link, LinkError, Pieces};
+use cluster::peer::{PART_BYTES_MAX, PART_HEADER_BYTES};
 use smallvec::SmallVec;
 
 use crate::net::socket::{AnySocket, Socket};

@@ -16,15 +16,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::io::{Address, LinkError, Network};
-
+use base::io::{Address, LinkError, Network};
 pub use link::PeerLink;
+use resolver::HostResolver;
+use runtime::executor::sleep;
 
 use crate::net::socket::{AnySocket, BoundSocket, Listener, RingListener, RingSocket, Socket, TlsSocket};
 use crate::runtime::connection_log;
 use crate::tls::{ReloadableTls, TlsSession};
-use resolver::HostResolver;
-use store::runtime::sleep;
 
 /// Connections that the kernel holds for us until we accept them: those of a large cluster that starts at once.
 const BACKLOG: i32 = 1024;

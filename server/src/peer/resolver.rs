@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::Duration;
 
-use engine::io::Address;
-use store::runtime::sleep;
+use base::io::Address;
+use runtime::executor::sleep;
 
 /// How often a core looks whether the answer is there. A thread that woke it might do so after its end.
 const LOOK_EVERY: Duration = Duration::from_millis(5);

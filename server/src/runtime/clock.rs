@@ -2,9 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use engine::base::{Now, WallMs};
-
-pub use store::clock::monotonic;
+use base::{Now, WallMs};
+pub use runtime::clock::monotonic;
 
 /// Both clocks now. The monotonic one counts from the first call in this process, the same for all
 /// cores.

@@ -3,11 +3,11 @@
 use std::future::Future;
 use std::time::Duration;
 
-use engine::base::{Instant, Now};
-use engine::io::Runtime;
-use store::RingDisk;
-use store::lend::Loan;
-use store::runtime::Task;
+use base::io::Runtime;
+use base::{Instant, Now};
+use runtime::RingDisk;
+use runtime::executor::Task;
+use runtime::lend::Loan;
 use uuid::Uuid;
 
 use super::{MovingSocket, clock};
@@ -21,7 +21,7 @@ impl Runtime for CoreRuntime {
     type Socket = MovingSocket;
     type Loan = Loan;
     type Job = Task<()>;
-    type Work = store::fairness::WorkSlice;
+    type Work = runtime::fairness::WorkSlice;
 
     fn now(&self) -> Now {
         clock::now()
@@ -32,19 +32,19 @@ impl Runtime for CoreRuntime {
     }
 
     fn asleep(&self) -> Duration {
-        store::clock::asleep()
+        runtime::clock::asleep()
     }
 
     fn is_clock_synchronised(&self) -> bool {
-        store::clock::is_synchronised()
+        runtime::clock::is_synchronised()
     }
 
     fn spawn(&self, job: impl Future<Output = ()> + 'static) {
-        store::runtime::spawn(job).detach();
+        runtime::executor::spawn(job).detach();
     }
 
     fn start(&self, job: impl Future<Output = ()> + 'static) -> Task<()> {
-        store::runtime::spawn(job)
+        runtime::executor::spawn(job)
     }
 
     async fn stop(&self, job: Task<()>) {
@@ -52,11 +52,11 @@ impl Runtime for CoreRuntime {
     }
 
     async fn sleep(&self, time: Duration) {
-        store::runtime::sleep(time).await;
+        runtime::executor::sleep(time).await;
     }
 
     fn begin_work(&self) -> Self::Work {
-        store::fairness::begin()
+        runtime::fairness::begin()
     }
 
     async fn end_work(&self, work: Self::Work) {
@@ -64,7 +64,7 @@ impl Runtime for CoreRuntime {
     }
 
     async fn aside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        store::offload::run(work).await
+        runtime::offload::run(work).await
     }
 
     fn random_id(&self) -> Uuid {

@@ -12,16 +12,16 @@ pub(crate) mod connection_log;
 mod executor;
 mod moving;
 
-pub use engine::io::Pieces;
+pub use base::io::Pieces;
 pub use engine::node::{
     AuthenticatedClient, Client, ClientSecurity, CloseReason, Counters, DirectoryStatus, FrameOutcome,
     Histograms, LastWrite, LeaseBudget, OutboxSocket, RECEIVE_BYTES_MIN, RECEIVE_BYTES_SMALL,
     ReadMemoryPressure, ReceiveWaiter, Service, Stage, StageClocks,
 };
-pub use engine::security::ClientIdentity;
 pub use executor::CoreRuntime;
+pub use metadata::security::ClientIdentity;
 pub use moving::MovingSocket;
-pub use store::fairness::{WorkSlice, begin as begin_work, is_writing};
+pub use runtime::fairness::{WorkSlice, begin as begin_work, is_writing};
 
 /// Record bytes of an answer.
 pub type Piece = engine::node::RecordBytes<CoreRuntime>;

@@ -10,8 +10,8 @@
 //! So neither can take what the other needs: a flood of connections fails no write, and 10,000 written
 //! partitions refuse no client.
 
+use runtime::executor::raise_limit;
 use rustix::process::Resource;
-use store::runtime::raise_limit;
 
 use super::error::StartError;
 

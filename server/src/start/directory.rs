@@ -6,9 +6,9 @@ use std::rc::Rc;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use engine::metadata::METADATA_DIRECTORY;
 use engine::node::LogDir;
-use store::{DirCheck, DirWatch};
+use metadata::METADATA_DIRECTORY;
+use runtime::{DirCheck, DirWatch};
 
 use super::error::StartError;
 use crate::runtime::Core;
@@ -60,7 +60,7 @@ impl DataDirMonitor {
 pub(super) async fn watch_metadata_writes(core: Rc<Core>) {
     let mut offline_for = Duration::ZERO;
     while offline_for < OFFLINE_MAX {
-        store::runtime::sleep(CHECK_INTERVAL).await;
+        runtime::executor::sleep(CHECK_INTERVAL).await;
         let is_failing = core.shard.health().is_offline() && core.shard.stats().disk_level == 0;
         offline_for = if is_failing { offline_for + CHECK_INTERVAL } else { Duration::ZERO };
     }

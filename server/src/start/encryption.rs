@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use engine::config::exposure::{Exposure, exposures};
-use engine::config::{BrokerSettings, KeySource, TlsSettings};
+use metadata::config::exposure::{Exposure, exposures};
+use metadata::config::{BrokerSettings, KeySource, TlsSettings};
 
 use super::error::StartError;
 use crate::config::InvalidConfig;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use engine::node::LogDirFailure;
-use store::data_dir::DataDirError;
+use runtime::data_dir::DataDirError;
 
 use crate::config::InvalidConfig;
 
@@ -63,8 +63,8 @@ impl StartError {
     }
 }
 
-impl From<store::runtime::StartError> for StartError {
-    fn from(error: store::runtime::StartError) -> StartError {
+impl From<runtime::executor::StartError> for StartError {
+    fn from(error: runtime::executor::StartError) -> StartError {
         StartError::Precondition(error.to_string())
     }
 }

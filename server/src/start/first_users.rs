@@ -6,8 +6,8 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use engine::controller::BootstrapUsers;
-use engine::metadata::{Credentials, EncodedEntry, MetadataRecord, Position, encode_records};
+use cluster::controller::BootstrapUsers;
+use metadata::{Credentials, EncodedEntry, MetadataRecord, Position, encode_records};
 
 use super::error::StartError;
 

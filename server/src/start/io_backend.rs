@@ -1,6 +1,6 @@
 //! Logs at startup why the broker does not use the fastest I/O backend. `ringlog bench` searches the log for both warnings.
 
-use store::runtime::{Executor, RingKind, probe_io_uring};
+use runtime::executor::{Executor, RingKind, probe_io_uring};
 
 use crate::config::Config;
 

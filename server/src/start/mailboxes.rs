@@ -3,10 +3,10 @@
 use std::future::poll_fn;
 use std::rc::Rc;
 
-use engine::base::CoreId;
+use base::CoreId;
 use futures_channel::mpsc::{Receiver, Sender, channel};
 use futures_util::StreamExt;
-use store::runtime::spawn;
+use runtime::executor::spawn;
 
 use crate::runtime::Core;
 

@@ -48,33 +48,32 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use engine::base::CoreId;
-use engine::config::{BrokerSettings, Listener};
-use engine::io::Address;
-use uuid::Uuid;
-
+use base::CoreId;
+use base::io::Address;
+use cluster::peer::Secret;
+use descriptors::DescriptorBudget;
+use directory::DataDirMonitor;
+use engine::node::{CoreSizes, LogDirs, PeerSetup, Setup};
 pub use error::StartError;
 pub use first_users::leave_first_users;
+use log_dirs::LockedDirs;
 pub use log_dirs::StoredDirs;
+use mailboxes::Mailboxes;
+use metadata::config::{BrokerSettings, Listener};
+use ports::{BoundPorts, CoreSockets};
 pub use recover::PendingRecovery;
+use runtime::executor::{Cpu, Executor, ExecutorSettings};
 pub use salvage::{SalvageReport, salvage};
+use serve::{BootHandoff, BrokerContext, CoreParts};
+use stage::{Lifecycle, LifecycleStage};
+use storage::shard::SpaceTurns;
+use uuid::Uuid;
 
 use crate::admin::{self, AdminState};
 use crate::config::Config;
 use crate::net::ConnectionLimiter;
 use crate::runtime::{ClientSecurity, LastWrite, ReadMemoryPressure, clock};
 use crate::tls::ReloadThread;
-use descriptors::DescriptorBudget;
-use directory::DataDirMonitor;
-use engine::node::{CoreSizes, LogDirs, PeerSetup, Setup};
-use engine::peer::Secret;
-use engine::shard::SpaceTurns;
-use log_dirs::LockedDirs;
-use mailboxes::Mailboxes;
-use ports::{BoundPorts, CoreSockets};
-use serve::{BootHandoff, BrokerContext, CoreParts};
-use stage::{Lifecycle, LifecycleStage};
-use store::runtime::{Cpu, Executor, ExecutorSettings};
 
 /// How long a broker that did not get up waits for its cores to end.
 const GIVE_UP: Duration = Duration::from_secs(30);
@@ -190,7 +189,7 @@ fn try_start(
     let sizes = memory::fit(&mut config, cores, memory_limit)?;
     sizes.cut.iter().for_each(|cut| tracing::warn!("{cut}"));
     if !sizes.keeps_freed {
-        store::heap::give_back_at_once();
+        runtime::heap::give_back_at_once();
     }
     let descriptors = DescriptorBudget::of_process(cores)?;
     let BoundPorts { bound, advertised, direct, peers, per_core } = ports::open(&config, cores as u16)?;
@@ -235,7 +234,7 @@ fn try_start(
             requests_bytes_max: sizes.requests_bytes_max,
             copy_bytes: sizes.copy_bytes_per_core,
             dedupe_bytes_max: sizes.dedupe_bytes_max,
-            adopted_bytes_min: engine::shard::ADOPTED_BYTES_MIN,
+            adopted_bytes_min: storage::shard::ADOPTED_BYTES_MIN,
         },
         clients,
         directory_status: Arc::default(),
@@ -412,7 +411,7 @@ where
         busy_poll: shared.config.busy_poll,
         zero_copy: shared.config.zero_copy,
     };
-    Ok(store::runtime::start(settings, main)?)
+    Ok(runtime::executor::start(settings, main)?)
 }
 
 /// Signals this close to the first say the same once more: `timeout`, an init that signals a group, or a hook beside
@@ -431,7 +430,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
             .map_err(|e| StartError::failed(format!("failed to install signal handlers: {e}")))?;
     let began = Instant::now();
     keep_pages_small();
-    if let Err(error) = store::heap::keep_lean() {
+    if let Err(error) = runtime::heap::keep_lean() {
         tracing::warn!(%error, "failed to start the thread that returns unused memory to the operating system");
     }
     let (wish, wishes) = mpsc::channel();

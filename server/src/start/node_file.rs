@@ -15,8 +15,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
-use engine::base::NodeId;
-use engine::metadata::ReplicaKey;
+use base::NodeId;
+use metadata::ReplicaKey;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

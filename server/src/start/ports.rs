@@ -2,12 +2,12 @@
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
-use engine::config::{Listener, PeerSettings};
+use engine::node::CoreDirect;
+use metadata::config::{Listener, PeerSettings};
 
 use super::error::StartError;
 use crate::config::{Config, InvalidConfig};
 use crate::net::socket::{BoundSocket, bind, every_interface};
-use engine::node::CoreDirect;
 
 /// What was bound.
 pub(super) struct BoundPorts {

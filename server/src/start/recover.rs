@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use engine::base::NodeId;
-use engine::controller::{QuorumRecovery, plan_quorum_recovery};
-use engine::metadata::{OpenError, StoredMetadata};
-use store::data_dir::DataDir;
-use store::runtime::ExecutorSettings;
-use store::{DiskSettings, RingDisk};
+use base::NodeId;
+use cluster::controller::{QuorumRecovery, plan_quorum_recovery};
+use metadata::{OpenError, StoredMetadata};
+use runtime::data_dir::DataDir;
+use runtime::executor::ExecutorSettings;
+use runtime::{DiskSettings, RingDisk};
 
 use super::error::StartError;
 use super::log_dirs::StoredDirs;
@@ -53,7 +53,7 @@ fn with_metadata<T: Send + 'static>(
     job: impl AsyncFnOnce(StoredMetadata<RingDisk>) -> Result<T, OpenError> + Send + 'static,
 ) -> Result<T, StartError> {
     let root = data.to_owned();
-    let executor = store::runtime::start(ExecutorSettings::default(), move || async move {
+    let executor = runtime::executor::start(ExecutorSettings::default(), move || async move {
         let disk = RingDisk::open(root, DiskSettings::default()).await.map_err(|e| e.to_string())?;
         let stored = StoredMetadata::read(&disk).await.map_err(|e| e.to_string())?;
         job(stored).await.map_err(|e| e.to_string())

@@ -4,11 +4,11 @@ use std::error::Error;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use engine::metadata::{MoveIntent, ReplicaKey, StoredMetadata};
-use engine::shard::{SalvageReplica, SalvagedPartition, StartCounters, salvage_directory};
-use store::data_dir::DataDir;
-use store::runtime::ExecutorSettings;
-use store::{DiskSettings, RingDisk};
+use metadata::{MoveIntent, ReplicaKey, StoredMetadata};
+use runtime::data_dir::DataDir;
+use runtime::executor::ExecutorSettings;
+use runtime::{DiskSettings, RingDisk};
+use storage::shard::{SalvageReplica, SalvagedPartition, StartCounters, salvage_directory};
 
 use super::error::StartError;
 use super::log_dirs::StoredDirs;
@@ -57,7 +57,7 @@ pub fn salvage(list: &Path) -> Result<SalvageReport, StartError> {
         }
         locks.push(DataDir::lock(path)?);
     }
-    let executor = store::runtime::start(ExecutorSettings::default(), move || async move {
+    let executor = runtime::executor::start(ExecutorSettings::default(), move || async move {
         salvage_locked(&dirs, own).await.map_err(|error| error.to_string())
     })?;
     let result = executor.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));

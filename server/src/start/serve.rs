@@ -4,19 +4,19 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use engine::base::{CoreId, TopicId};
-use engine::config::BrokerSettings;
-use engine::controller::BrokerRegistration;
-use engine::io::{DiskError, DiskFault};
-use engine::metadata::METADATA_DIRECTORY;
+use base::io::{DiskError, DiskFault};
+use base::{CoreId, TopicId};
+use cluster::controller::BrokerRegistration;
+use cluster::quorum::QuorumMember;
 use engine::node::{
     BootError, Booted, ClusterArgs, CoreArgs, CoreError, CoreSeed, LogDir, LogDirFailure, LogDirs, PeerSetup,
     Setup, StartupError, boot_broker, open_core, start_cores,
 };
-use engine::quorum::QuorumMember;
-use engine::shard::RecoveryError;
-use store::runtime::{Task, sleep, spawn};
-use store::{DiskSettings, RingDisk};
+use metadata::METADATA_DIRECTORY;
+use metadata::config::BrokerSettings;
+use runtime::executor::{Task, sleep, spawn};
+use runtime::{DiskSettings, RingDisk};
+use storage::shard::RecoveryError;
 
 use super::descriptors::DescriptorBudget;
 use super::error::StartError;
@@ -42,7 +42,7 @@ pub(super) struct BrokerContext {
     pub(super) admission: Arc<ConnectionLimiter>,
     pub(super) keys: super::encryption::PortTlsConfigs,
     /// The initial users from `ringlog cluster init`.
-    pub(super) first_users: engine::controller::BootstrapUsers,
+    pub(super) first_users: cluster::controller::BootstrapUsers,
     /// The file descriptor budget for connections and files.
     pub(super) descriptors: DescriptorBudget,
     pub(super) stages: Arc<Lifecycle>,
@@ -323,7 +323,7 @@ impl RunningCore {
         }
         // The disk operations of cancelled tasks still complete on this core.
         let deadline = clock::now().mono.after(DISK_WAIT);
-        while store::ops_in_flight() > 0 && clock::now().mono < deadline {
+        while runtime::ops_in_flight() > 0 && clock::now().mono < deadline {
             sleep(Duration::from_millis(1)).await;
         }
         closed.map_err(|e| format!("core {} did not shut down cleanly: {e}", core.id.0))

@@ -9,7 +9,7 @@ use auth::own_certificate::CertificateDefect;
 use auth::rustls::pki_types::CertificateDer;
 use auth::rustls::{ClientConfig, ServerConfig};
 use auth::tls::{ClientAuth, ClientTlsOptions, ServerTlsOptions, TlsError};
-use engine::config::{RedactedString, StoreSource, TlsSettings};
+use metadata::config::{RedactedString, StoreSource, TlsSettings};
 
 /// A file, or what is in it, that is of no use.
 #[derive(Debug, thiserror::Error)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use auth::rustls::pki_types::CertificateDer;
 use auth::tls::{Ciphers, is_anchor_for};
 use auth::token::KeySet;
-use engine::config::{KeySource, StoreSource};
+use metadata::config::{KeySource, StoreSource};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use super::files::{self, KeyLoadError};
@@ -59,7 +59,7 @@ mod tests {
     use std::time::UNIX_EPOCH;
 
     use auth::authority::Authority;
-    use engine::config::RedactedString;
+    use metadata::config::RedactedString;
 
     use super::*;
 

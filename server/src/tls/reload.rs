@@ -1,20 +1,19 @@
 //! Keys and certificates, read again when their files change: certificates last for days in many houses, and no broker is restarted
 //! for them. Connections that are there keep what they have.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
+use std::{fs, io};
 
 use auth::keys::Identity;
 use auth::own_certificate::{CertificateDefect, check_for_brokers, check_for_clients};
 use auth::rustls::pki_types::UnixTime;
 use auth::rustls::{ClientConfig, ServerConfig};
 use auth::tls::ServerTlsOptions;
-use engine::config::TlsSettings;
+use metadata::config::TlsSettings;
 
 use super::files::{self, KeyLoadError};
 

@@ -1,6 +1,6 @@
 //! Record batches as clients make and read them.
 
-use engine::record::{BatchBuilder, BatchHeader, Codec, HEADER_BYTES, Records, crc_matches, payload};
+use base::record::{BatchBuilder, BatchHeader, Codec, HEADER_BYTES, Records, crc_matches, payload};
 
 /// A batch of these values at a time.
 pub(crate) fn batch_at(timestamp: i64, values: &[&[u8]]) -> Vec<u8> {

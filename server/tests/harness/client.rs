@@ -307,9 +307,9 @@ impl Client {
             let (code, end, bytes) = self.fetch(topic, partition, from, want);
             assert_eq!(code, ErrorCode::None);
             let mut rest = &bytes[..];
-            while let Some(header) = engine::record::BatchHeader::peek(rest) {
+            while let Some(header) = base::record::BatchHeader::peek(rest) {
                 let (batch, after) = rest.split_at(header.total_bytes().unwrap());
-                assert!(engine::record::crc_matches(batch), "a batch came back with another checksum");
+                assert!(base::record::crc_matches(batch), "a batch came back with another checksum");
                 from = header.next_offset().0;
                 batches.push(batch.to_vec());
                 rest = after;

@@ -11,11 +11,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use server::{Config, ConfigSources, RunningBroker};
-use wire::ErrorCode;
-
 pub(crate) use batches::{batch, batch_at, records, values};
 pub(crate) use client::{Client, Gone, Want, fetched, produced};
+use server::{Config, ConfigSources, RunningBroker};
+use wire::ErrorCode;
 
 /// No answer in this repository's tests takes longer than this.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
@@ -193,7 +192,7 @@ impl Drop for Broker {
 /// Whether io_uring is available. If not, the caller tests the fallback of `feature`, so that `cargo test` works in a
 /// default container. CI sets `TEST_REQUIRE_IO_URING`, which makes that a failure.
 pub(crate) fn can_check_io_uring(feature: &str) -> bool {
-    let is_available = store::runtime::probe_io_uring().is_ok();
+    let is_available = runtime::executor::probe_io_uring().is_ok();
     if !is_available {
         assert!(std::env::var_os("TEST_REQUIRE_IO_URING").is_none(), "testing {feature} needs io_uring");
         let test = std::thread::current();

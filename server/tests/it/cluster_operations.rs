@@ -1,13 +1,14 @@
 //! What a cluster's tools ask for, answered truthfully for one node.
 
-use crate::harness::{Broker, Client, Want, batch};
-use engine::base::{ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, Codec};
+use base::record::{BatchBuilder, Codec};
+use base::{ProducerEpoch, ProducerId};
 use wire::{
     ErrorCode, Message, Reader, alter_partition_reassignments, alter_replica_log_dirs, describe_cluster,
     describe_producers, describe_quorum, elect_leaders, list_offsets, list_partition_reassignments,
     offset_for_leader_epoch, unregister_broker,
 };
+
+use crate::harness::{Broker, Client, Want, batch};
 
 /// Where an epoch of `t-0` ended: error, epoch, offset.
 fn epoch_end(client: &mut Client, current: i32, asked: i32) -> (ErrorCode, i32, i64) {

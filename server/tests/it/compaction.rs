@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::harness::{Broker, Client, Want, batch, samples, until};
-use engine::record::{BatchBuilder, BatchHeader, Codec, Records, payload};
+use base::record::{BatchBuilder, BatchHeader, Codec, Records, payload};
 use wire::describe_configs::RESOURCE_BROKER;
 use wire::incremental_alter_configs::OPERATION_SET;
 use wire::{ErrorCode, Message, Reader, incremental_alter_configs, produce};
+
+use crate::harness::{Broker, Client, Want, batch, samples, until};
 
 const COMPACTED: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("segment.bytes", "1048576"), ("min.cleanable.dirty.ratio", "0.01")];
@@ -36,7 +37,7 @@ fn read_all(client: &mut Client, topic: &str) -> Vec<(i64, String, Option<Vec<u8
         let mut rest = &bytes[..];
         while let Some(header) = BatchHeader::peek(rest) {
             let Some(batch) = rest.get(..header.total_bytes().expect("a length")) else { break };
-            assert!(engine::record::crc_matches(batch));
+            assert!(base::record::crc_matches(batch));
             let records = payload(batch, 1 << 24).expect("it inflates");
             for record in Records::of(header, &records).map(|r| r.expect("walked")) {
                 let key = String::from_utf8(record.key.expect("a key").to_vec()).expect("text");

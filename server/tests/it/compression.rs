@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use crate::harness::{Broker, Client, records};
-use engine::base::{ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, BatchHeader, Codec, HEADER_BYTES, compress};
+use base::record::{BatchBuilder, BatchHeader, Codec, HEADER_BYTES, compress};
+use base::{ProducerEpoch, ProducerId};
 use wire::{ApiKey, ErrorCode, Message, Reader, produce};
+
+use crate::harness::{Broker, Client, records};
 
 const PACKED: [(&str, Codec); 4] =
     [("gzip", Codec::Gzip), ("snappy", Codec::Snappy), ("lz4", Codec::Lz4), ("zstd", Codec::Zstd)];

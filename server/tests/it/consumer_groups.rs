@@ -3,13 +3,14 @@
 use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
-use crate::harness::{Broker, Client, PATIENCE};
-use engine::metadata::{Operation, ResourceType};
+use metadata::{Operation, ResourceType};
 use uuid::Uuid;
 use wire::{
     ErrorCode, Message, Reader, consumer_group_describe as describe, consumer_group_heartbeat as heartbeat,
     create_acls, describe_groups, find_coordinator, leave_group, list_groups, offset_commit, offset_fetch,
 };
+
+use crate::harness::{Broker, Client, PATIENCE};
 
 const GROUP: &str = "shop";
 

@@ -3,9 +3,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::harness::{Broker, Client, Want, batch_at, values};
-use engine::record::BatchHeader;
+use base::record::BatchHeader;
 use wire::ErrorCode;
+
+use crate::harness::{Broker, Client, Want, batch_at, values};
 
 /// Records of the log, one to a batch, all of one size.
 const RECORDS: i64 = 60;
@@ -201,7 +202,7 @@ fn what_lies_behind_the_tail_is_not_the_log() {
     let older = std::fs::read(&segments[0]).expect("a segment");
     let mut next = older[..begins(&older)[1]].to_vec();
     let header = BatchHeader::peek_mut(&mut next).expect("a header");
-    header.stamp(engine::base::Offset(RECORDS), engine::base::LeaderEpoch(0));
+    header.stamp(base::Offset(RECORDS), base::LeaderEpoch(0));
     bytes.extend(next);
     bytes.extend(older);
     std::fs::write(last, &bytes).expect("written");

@@ -1,10 +1,11 @@
 //! What a producer may not send, and what it is told. Each case leaves the connection usable and the
 //! log as it was.
 
-use crate::harness::{Broker, Client, Want, batch, batch_at, values};
-use engine::base::{ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, Codec};
+use base::record::{BatchBuilder, Codec};
+use base::{ProducerEpoch, ProducerId};
 use wire::{ApiKey, ErrorCode, Message, Reader, produce};
+
+use crate::harness::{Broker, Client, Want, batch, batch_at, values};
 
 /// A batch with some bytes changed and its checksum made right again.
 fn spoilt(at: usize, bytes: &[u8]) -> Vec<u8> {

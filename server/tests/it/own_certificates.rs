@@ -9,7 +9,7 @@ use auth::authority::Authority;
 use auth::own_certificate::CertificateDefect;
 use auth::rustls::{ClientConnection, Connection, ServerConnection};
 use auth::tls::{Ciphers, ClientAuth, ClientTlsOptions};
-use engine::config::{StoreSource, TlsSettings};
+use metadata::config::{StoreSource, TlsSettings};
 use server::tls::{KeyLoadError, ReloadableTls, TlsPeers, on_change};
 
 use crate::harness::directory;

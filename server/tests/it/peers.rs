@@ -2,12 +2,13 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use engine::io::Address;
+use base::io::Address;
+use runtime::executor::{ExecutorSettings, RingKind, start};
 use server::net::socket::bind;
 use server::peer::PeerNetwork;
-use sim::contract::links::{self, EndpointPair};
-use sim::contract_tests;
-use store::runtime::{ExecutorSettings, RingKind, start};
+use sim_machine::contract::links;
+use sim_machine::contract::links::EndpointPair;
+use sim_machine::contract_tests;
 
 /// A name of 127.0.0.1 alone, for the system to look up.
 const HOST: &str = "127.1";
@@ -31,4 +32,4 @@ fn on_sockets(scenario: &'static str) {
     }
 }
 
-sim::for_each_link_scenario!(contract_tests, on_sockets);
+sim_machine::for_each_link_scenario!(contract_tests, on_sockets);

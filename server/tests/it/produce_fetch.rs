@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::harness::{Broker, Client, Want, batch, batch_at, fetched, produced, values};
 use wire::{ApiKey, ErrorCode, Message, Reader, find_coordinator, metadata};
+
+use crate::harness::{Broker, Client, Want, batch, batch_at, fetched, produced, values};
 
 #[test]
 fn what_was_produced_is_read_back_and_survives_a_restart() {
@@ -220,7 +221,7 @@ fn a_topic_with_append_time_carries_the_brokers_clock() {
     let before = server::runtime::clock::now().wall.0;
     assert_eq!(client.produce("t", 0, -1, &batch_at(5, &[b"x"])), (ErrorCode::None, 0));
     let (_, _, records) = client.fetch("t", 0, 0, Want::default());
-    let header = engine::record::BatchHeader::peek(&records).unwrap();
+    let header = base::record::BatchHeader::peek(&records).unwrap();
     assert!(header.max_timestamp() >= before);
     assert_eq!(values(&records), vec![(0, b"x".to_vec())]);
 }

@@ -1,9 +1,10 @@
 //! `message.timestamp.*`: which timestamps a topic takes, and what a producer is told of the others.
 
-use crate::harness::{Broker, Client, Want, batch_at};
-use engine::record::{BatchBuilder, Codec};
+use base::record::{BatchBuilder, Codec};
 use wire::incremental_alter_configs::{self, OPERATION_SET};
 use wire::{ApiKey, ErrorCode, Message, Reader, produce};
+
+use crate::harness::{Broker, Client, Want, batch_at};
 
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
@@ -113,7 +114,7 @@ fn a_topic_with_append_time_takes_any_timestamp_and_keeps_none() {
         assert_eq!(client.produce("t", 0, -1, &batch_at(timestamp, &[b"x"])).0, ErrorCode::None);
     }
     let (_, _, records) = client.fetch("t", 0, 0, Want::default());
-    let header = engine::record::BatchHeader::peek(&records).unwrap();
+    let header = base::record::BatchHeader::peek(&records).unwrap();
     assert!((before..=now()).contains(&header.max_timestamp()));
 }
 

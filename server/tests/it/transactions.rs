@@ -1,8 +1,8 @@
 //! Transactions through the wire: producers of both kinds, what their partitions hold in the end, and what becomes of them when the
 //! broker dies.
 
-use engine::base::{ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, BatchHeader, Codec, EndMarker, HEADER_BYTES};
+use base::record::{BatchBuilder, BatchHeader, Codec, EndMarker, HEADER_BYTES};
+use base::{ProducerEpoch, ProducerId};
 use wire::{
     ErrorCode, List, Message, Reader, Records, add_offsets_to_txn, add_partitions_to_txn,
     describe_transactions, end_txn, fetch, find_coordinator, init_producer_id, list_transactions,

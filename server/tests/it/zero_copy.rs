@@ -6,17 +6,17 @@ use std::os::unix::net::UnixStream;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
-use engine::io::{Address, Link, Network, Pieces};
+use base::io::{Address, Link, Network, Pieces};
 use futures_util::FutureExt;
 use futures_util::future::join;
+use runtime::executor::{
+    ExecutorSettings, IoCounter, RingKind, StartError, ZeroCopyMode, ring_kind, sleep, start,
+    zero_copy_pinned_bytes,
+};
 use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_send_buffer_size};
 use server::net::socket::{RingSocket, Socket, bind};
 use server::peer::{PeerLink, PeerNetwork};
 use smallvec::SmallVec;
-use store::runtime::{
-    ExecutorSettings, IoCounter, RingKind, StartError, ZeroCopyMode, ring_kind, sleep, start,
-    zero_copy_pinned_bytes,
-};
 
 use crate::harness::{PATIENCE, can_check_io_uring};
 

@@ -5,15 +5,15 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use engine::config::exposure::exposures;
-use engine::shard::DISCREPANCY_REMEDY;
+use metadata::config::exposure::exposures;
 use perf::color::{VerdictStyle, paint};
 use perf::report::units;
+use runtime::executor::{IoUringUnavailable, RingKind, probe_io_uring};
+use runtime::file_system::{Mount, lacks_fallocate};
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, open, statvfs, unlink};
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
-use store::file_system::{Mount, lacks_fallocate};
-use store::runtime::{IoUringUnavailable, RingKind, probe_io_uring};
+use storage::shard::DISCREPANCY_REMEDY;
 
 use super::exit;
 use super::output::{OutputArgs, print_json};
@@ -108,7 +108,7 @@ pub fn run(args: &DoctorArgs) -> anyhow::Result<u8> {
 
 fn directories(args: &DoctorArgs, config: &server::Config) -> Vec<PathBuf> {
     let (mut all, broker) = (args.data.clone(), &config.broker);
-    if broker.given("log.dirs").is_some_and(|given| given.origin != engine::config::Origin::Default) {
+    if broker.given("log.dirs").is_some_and(|given| given.origin != metadata::config::Origin::Default) {
         for dir in broker.log_dirs.iter().chain(&broker.metadata_dir).map(PathBuf::from) {
             if !all.contains(&dir) {
                 all.push(dir);

@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use std::io::{self, Write};
 use std::str::{Chars, FromStr};
 
+use base::record::Record;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use engine::record::Record;
 use serde_json::{Map, Value};
 
 use super::escape::escaped;
@@ -193,7 +193,7 @@ impl ConsumedRecord<'_> {
         object.extend(self.delivery_count.map(|count| ("delivery_count".to_string(), count.into())));
         insert(&mut object, "key", self.record.key);
         insert(&mut object, "value", self.record.value);
-        let header = |h: engine::record::Header<'_>| {
+        let header = |h: base::record::Header<'_>| {
             let mut object = Map::new();
             insert(&mut object, "key", Some(h.key));
             insert(&mut object, "value", h.value);
@@ -208,7 +208,7 @@ impl ConsumedRecord<'_> {
 
 #[cfg(test)]
 mod tests {
-    use engine::record::{BatchBuilder, BatchHeader, Codec, Records, payload};
+    use base::record::{BatchBuilder, BatchHeader, Codec, Records, payload};
     use serde_json::json;
 
     use super::*;

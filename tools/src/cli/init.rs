@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use anyhow::Context;
 use auth::sasl::Mechanism;
 use auth::scram::{Credential, ITERATIONS_MAX, ITERATIONS_MIN};
-use engine::controller::BootstrapUsers;
-use engine::metadata::{CredentialKey, Credentials};
+use cluster::controller::BootstrapUsers;
+use metadata::{CredentialKey, Credentials};
 use uuid::Uuid;
 
 use super::exit::UsageError;

@@ -67,15 +67,15 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::{Parser, Subcommand, ValueEnum};
-use engine::config::topic as topic_settings;
+use metadata::config::topic as topic_settings;
 use perf::bench::BrokerSettingChecks;
 use perf::report::command::{self as report, ReportArgs};
 use perf::security::{self, secrets};
+use server::config::{Config, ConfigSources};
 use signal_hook::consts::SIGPIPE;
 use tracing_subscriber::EnvFilter;
 
 use crate::log::{self, LogArgs};
-use server::config::{Config, ConfigSources};
 
 const EXAMPLES: &str = "\
 Examples:

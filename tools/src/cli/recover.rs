@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use engine::base::NodeId;
-use engine::controller::QuorumRecovery;
+use base::NodeId;
+use cluster::controller::QuorumRecovery;
 use server::PendingRecovery;
 
 use super::output::{OutputFormat, confirm, print_json};

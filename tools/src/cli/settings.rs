@@ -2,8 +2,7 @@
 
 use std::fmt::Write;
 
-use engine::config::{Def, Support};
-use engine::config::{Origin, broker};
+use metadata::config::{Def, Origin, Support, broker};
 use server::Config;
 
 /// Columns of a terminal that is not wide.

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use engine::record::{BatchHeader, Records, payload};
+use base::record::{BatchHeader, Records, payload};
 use perf::load::client::ClientError;
 use wire::{ErrorCode, List, fetch};
 

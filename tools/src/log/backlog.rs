@@ -7,14 +7,14 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use engine::base::PartitionKey;
-use engine::io::{BLOCK, FileName};
-use engine::journal::{FileHeader, file_name, file_number};
-use engine::log::cleaner::Swap;
-use engine::log::names::SegmentFile;
-use engine::partition::DeferredRange;
-use engine::shard::{JournalMap, RetainedFile};
-use store::ReadOnlyDisk;
+use base::PartitionKey;
+use base::io::{BLOCK, FileName};
+use runtime::ReadOnlyDisk;
+use storage::journal::{FileHeader, file_name, file_number};
+use storage::log::cleaner::Swap;
+use storage::log::names::SegmentFile;
+use storage::partition::DeferredRange;
+use storage::shard::{JournalMap, RetainedFile};
 
 use super::checkpoints::{Checkpoints, journaled_states};
 use super::files::{core_dirs, files, read_small};

@@ -2,9 +2,9 @@
 
 use std::io::{self, Read};
 
-use engine::base::Offset;
-use engine::log::scan::flaw;
-use engine::record::{BatchHeader, HEADER_BYTES, crc_matches};
+use base::Offset;
+use base::record::{BatchHeader, HEADER_BYTES, crc_matches};
+use storage::log::scan::flaw;
 
 /// What stands at a position of a segment.
 pub(super) enum SegmentItem {

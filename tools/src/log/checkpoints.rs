@@ -3,11 +3,11 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use engine::base::CoreId;
-use engine::partition::PartitionState;
-use engine::shard::{Checkpoint, CheckpointCoverage, CheckpointDecodeError, JournalReader, LossPolicy};
+use base::CoreId;
 use futures_util::FutureExt;
-use store::ReadOnlyDisk;
+use runtime::ReadOnlyDisk;
+use storage::partition::PartitionState;
+use storage::shard::{Checkpoint, CheckpointCoverage, CheckpointDecodeError, JournalReader, LossPolicy};
 
 use super::files::read_small;
 use super::lines::LinePrinter;

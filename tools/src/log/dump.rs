@@ -4,14 +4,14 @@ use std::io::{BufReader, Write};
 use std::path::Path;
 
 use anyhow::Context;
-use engine::base::Offset;
-use engine::journal::{EntryKind, FILE_HEADER_BYTES, HighWatermarkEntry, JournalEntry, file_number};
-use engine::log::index::{OffsetEntry, TimeEntry};
-use engine::log::names::{self, SegmentFile};
-use engine::log::{LeaderEpochs, ProducerTable};
-use engine::record::{BatchHeader, Records, TimestampType, payload};
-use engine::shard::Checkpoint;
+use base::Offset;
+use base::record::{BatchHeader, Records, TimestampType, payload};
 use serde_json::Value;
+use storage::journal::{EntryKind, FILE_HEADER_BYTES, HighWatermarkEntry, JournalEntry, file_number};
+use storage::log::index::{OffsetEntry, TimeEntry};
+use storage::log::names::SegmentFile;
+use storage::log::{LeaderEpochs, ProducerTable, names};
+use storage::shard::Checkpoint;
 
 use super::DumpArgs;
 use super::backlog::SegmentOpener;
@@ -85,7 +85,7 @@ fn dump_file<W: Write>(
                 Err(error) => broken(path, &error, out),
             }
         }
-        None if name == engine::log::set_aside::MANIFEST_FILE => Ok(0),
+        None if name == storage::log::set_aside::MANIFEST_FILE => Ok(0),
         None if file_number(&name).is_some() => dump_journal(path, args, out),
         None if name.starts_with("checkpoint-") => dump_checkpoint(path, args, out),
         None => {
@@ -425,8 +425,8 @@ fn time_name(kind: TimestampType) -> &'static str {
     }
 }
 
-fn codec_name(codec: Option<engine::record::Codec>) -> &'static str {
-    use engine::record::Codec;
+fn codec_name(codec: Option<base::record::Codec>) -> &'static str {
+    use base::record::Codec;
     match codec {
         Some(Codec::None) => "none",
         Some(Codec::Gzip) => "gzip",

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use engine::base::Offset;
-use engine::log::index::{Entry, OffsetEntry, TimeEntry};
+use base::Offset;
+use storage::log::index::{Entry, OffsetEntry, TimeEntry};
 
 /// Where batches begin and what they hold, noted while their segment is read.
 #[derive(Default)]

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
-use engine::journal::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView};
+use storage::journal::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView};
 
 /// No journal file is larger, in bytes: a bound for reading one whole.
 const JOURNAL_BYTES_MAX: u64 = 4 << 30;

@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use engine::log::set_aside::{MANIFEST_FILE, SET_ASIDE_DIR, SetAsideManifest};
+use storage::log::set_aside::{MANIFEST_FILE, SET_ASIDE_DIR, SetAsideManifest};
 
 use super::files::{files, read_small};
 use super::lines::LinePrinter;

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use engine::record::{BatchHeader, crc_matches};
+use base::record::{BatchHeader, crc_matches};
 use rustix::process::Signal;
 use wire::ErrorCode;
 

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use engine::base::{ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, Codec};
+use base::record::{BatchBuilder, Codec};
+use base::{ProducerEpoch, ProducerId};
 use wire::{ApiKey, ErrorCode, Message, Reader, init_producer_id};
 
 use crate::harness::{Client, Gone, PATIENCE, Want, produced, values};
@@ -204,7 +204,7 @@ impl Log {
 /// The offset behind the last batch.
 fn batches_end(mut bytes: &[u8]) -> Option<i64> {
     let mut end = None;
-    while let Some(header) = engine::record::BatchHeader::peek(bytes) {
+    while let Some(header) = base::record::BatchHeader::peek(bytes) {
         end = Some(header.last_offset().0 + 1);
         bytes = &bytes[header.total_bytes().expect("a batch")..];
     }

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use engine::base::{ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, BatchHeader, Codec};
+use base::record::{BatchBuilder, BatchHeader, Codec};
+use base::{ProducerEpoch, ProducerId};
 use wire::{ApiKey, ErrorCode};
 
 use crate::harness::{Client, Gone, directory, produced, records, until};

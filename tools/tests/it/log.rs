@@ -3,12 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use crate::ringlog::ringlog;
-use engine::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId};
-use engine::log::names::{self, SegmentFile};
-use engine::log::{IndexTail, LeaderEpochs, ProducerTable};
-use engine::record::{BatchBuilder, BatchHeader, Codec};
+use base::record::{BatchBuilder, BatchHeader, Codec};
+use base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId};
 use serde_json::Value;
+use storage::log::names::SegmentFile;
+use storage::log::{IndexTail, LeaderEpochs, ProducerTable, names};
+
+use crate::ringlog::ringlog;
 
 fn of_kind<'a>(lines: &'a [Value], kind: &str) -> Vec<&'a Value> {
     lines.iter().filter(|line| line["kind"] == kind).collect()

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use engine::config::broker;
+use metadata::config::broker;
 
 use crate::harness::directory;
 

@@ -15,19 +15,19 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::NodeId;
-use engine::metadata::{Image, MetadataRecord};
+use base::NodeId;
+use cluster::peer::{LocalBroker, Secret};
 use engine::node::PeerSetup;
-use engine::peer::{LocalBroker, Secret};
-use uuid::Uuid;
-
-use crate::network::Net;
-use crate::node::{SimNode, setup};
-use crate::runtime::SimRuntime;
-use crate::universe::Universe;
+use metadata::{Image, MetadataRecord};
 pub use shape::ClusterShape;
+use sim_machine::network::Net;
+use sim_machine::runtime::SimRuntime;
+use sim_machine::universe::Universe;
 pub use stub_broker::Traffic;
 use stub_broker::{Shared, StubBroker};
+use uuid::Uuid;
+
+use crate::node::{SimNode, setup};
 
 /// The broker that is real.
 pub const REAL: NodeId = NodeId(1);

@@ -1,10 +1,9 @@
 //! How large a cluster is, and the records that make it.
 
-use engine::base::{CoreId, NodeId, PartitionKey, TopicId};
-use engine::metadata::{Broker, BrokerSession, Endpoint, MetadataRecord, PartitionState};
+use base::{CoreId, NodeId, PartitionKey, TopicId};
+use metadata::{Broker, BrokerSession, Endpoint, MetadataRecord, PartitionState};
+use sim_machine::network::Net;
 use uuid::Uuid;
-
-use crate::network::Net;
 
 /// Of each partition, and so many racks there are.
 const REPLICAS: i32 = 3;

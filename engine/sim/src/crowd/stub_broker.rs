@@ -7,21 +7,20 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::{Link, Network, Runtime};
+use base::{CoreId, LeaderEpoch, NodeId, Offset, Signal};
 use bytes::Bytes;
-use engine::base::{CoreId, LeaderEpoch, NodeId, Offset, Signal};
-use engine::io::{Link, Network, Runtime};
-use engine::metadata::Position;
-use engine::node::RpcMessage;
-use engine::peer::{
+use cluster::peer::{
     DialTarget, HANDSHAKE_BYTES_MAX, HandshakeOutcome, InboundHandshake, LocalBroker, OutboundHandshake,
     PART_BYTES_MAX, PART_HEADER_BYTES, PartHeader, PeerFrame, ReceiveWindow, Secret, WINDOW_BYTES,
 };
-use engine::quorum::CommittedMetadata;
-use engine::replica::{ReplicatePartition, ReplicatePartitionResponse, ReplicateResponse, ReplicateResult};
+use cluster::quorum::CommittedMetadata;
+use cluster::replica::{ReplicatePartition, ReplicatePartitionResponse, ReplicateResponse, ReplicateResult};
+use engine::node::RpcMessage;
 use futures_util::future::select;
-
-use crate::network::{Net, SimLink, SimNetwork};
-use crate::runtime::SimRuntime;
+use metadata::Position;
+use sim_machine::network::{Net, SimLink, SimNetwork};
+use sim_machine::runtime::SimRuntime;
 
 /// As a real broker asks, and dials again.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
@@ -242,9 +241,9 @@ impl StubBroker {
                 });
                 let last = match committed {
                     CommittedMetadata::Entries(entries) => entries.last().map(|entry| entry.position),
-                    CommittedMetadata::Snapshot(bytes) => Some(
-                        engine::metadata::storage::decode_snapshot(&bytes).expect("a snapshot").position(),
-                    ),
+                    CommittedMetadata::Snapshot(bytes) => {
+                        Some(metadata::storage::decode_snapshot(&bytes).expect("a snapshot").position())
+                    }
                 };
                 self.follow(last.or(self.known.get()).expect("it has asked"));
             }

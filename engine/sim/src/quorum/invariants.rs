@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use engine::base::VoterId;
-use engine::metadata::{Image, Position};
-use engine::quorum::{ElectionKind, QuorumStatus, RaftMessage, RaftMessageBody, RaftRole};
+use base::VoterId;
+use cluster::quorum::{ElectionKind, QuorumStatus, RaftMessage, RaftMessageBody, RaftRole};
+use metadata::{Image, Position};
 
 /// Everything that was seen.
 #[derive(Default)]

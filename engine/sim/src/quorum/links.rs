@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use engine::quorum::{CommittedMetadata, RaftMessage};
-
-use crate::random::Random;
+use cluster::quorum::{CommittedMetadata, RaftMessage};
+use sim_machine::random::Random;
 
 /// A message is under way for so long, µs; now and then for ten times as long.
 const WAY_US: std::ops::Range<u64> = 50..3_000;

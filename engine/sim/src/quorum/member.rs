@@ -4,17 +4,17 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use engine::base::{Instant, VoterId};
-use engine::metadata::{MetadataRecord, OpenError, Position, QuorumMembership, ReplicaKey, belongs, bind};
-use engine::quorum::{
+use base::{Instant, VoterId};
+use cluster::quorum::{
     CommittedMetadata, MetadataCatchUpError, QuorumMember as Part, RaftMessage, Voter, VoterError,
 };
+use metadata::{MetadataRecord, OpenError, Position, QuorumMembership, ReplicaKey, belongs, bind};
+use sim_machine::PageCorruption;
+use sim_machine::disk::SimDisk;
+use sim_machine::faults::{CrashPoint, StepSide};
+use sim_machine::world::World;
 
-use crate::disk::SimDisk;
-use crate::faults::{CrashPoint, StepSide};
-use crate::inode::PageCorruption;
 use crate::node::POOL_BYTES;
-use crate::world::World;
 
 /// What reaches a member.
 pub(super) enum Input {
@@ -122,7 +122,8 @@ impl Member {
 
     /// The n-th step from now that changes its disk is its last.
     pub(super) fn stop_at(&self, step: u64) {
-        let side = if self.world.random(crate::Random::coin) { StepSide::Before } else { StepSide::After };
+        let side =
+            if self.world.random(sim_machine::Random::coin) { StepSide::Before } else { StepSide::After };
         self.world.cut_at(Some(CrashPoint { step: self.world.persist_steps() + step, side }));
     }
 
@@ -188,8 +189,8 @@ impl Member {
     pub(super) fn damage(&mut self, draw: u64) -> bool {
         let logs = self.world.files(|name| name.starts_with("meta/log-"));
         let Some((name, bytes)) = logs.into_iter().next_back() else { return false };
-        let written = engine::metadata::storage::scan(&bytes).map_or(0, |scan| scan.last);
-        let blocks = written / engine::io::BLOCK as u64;
+        let written = metadata::storage::scan(&bytes).map_or(0, |scan| scan.last);
+        let blocks = written / base::io::BLOCK as u64;
         if blocks == 0 || !self.world.harm(&name, (draw % blocks) as usize, PageCorruption::Zeros) {
             return false;
         }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::random::Random;
+use sim_machine::random::Random;
+
 use crate::run::Op;
 
 /// Acts of a run: less than this, and half of it at least.

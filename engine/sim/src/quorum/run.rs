@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use engine::base::{NodeId, TopicId};
-use engine::metadata::{ConfigResource, MetadataRecord, Position, ReplicaKey};
-use engine::quorum::{
+use base::{NodeId, TopicId};
+use cluster::quorum::{
     CommittedMetadata, ELECTION_TIMEOUT_MAX, QuorumMember as Part, RaftMessage, RaftMessageBody,
     RaftMessageError, RaftRole,
 };
+use metadata::{ConfigResource, MetadataRecord, Position, ReplicaKey};
+use sim_machine::random::Random;
 use uuid::Uuid;
 
 use super::invariants::InvariantChecker;
@@ -15,7 +16,6 @@ use super::links::{LinkMessage, Links};
 use super::member::{Input, Member, SettleOutcome};
 use super::plan::{Act, Plan};
 use super::voters::{Voters, other_directory};
-use crate::random::Random;
 use crate::run::Outcome;
 use crate::run::keep::ActSelection;
 use crate::run::story::Story;

@@ -1,11 +1,11 @@
 //! Others vote: whom a client asks for, and whose disk may be lost without harm.
 
-use engine::metadata::{Position, ReplicaKey, VoterSet};
-use engine::quorum::{QuorumMember as Part, VoterChangeError};
+use cluster::quorum::{QuorumMember as Part, VoterChangeError};
+use metadata::{Position, ReplicaKey, VoterSet};
+use sim_machine::random::Random;
 use uuid::Uuid;
 
 use super::member::Member;
-use crate::random::Random;
 
 /// What is known of the voters that there were, to lose no more than a quorum can do without.
 pub(super) struct Voters {

@@ -2,15 +2,15 @@
 //!
 //! Runs are too short and their batches too small to saturate a disk, so buggify sites force the deferral.
 
-use engine::base::Site;
-use engine::shard::Shard;
+use base::Site;
+use sim_machine::WriteCap;
+use sim_machine::disk::SimDisk;
+use sim_machine::random::Random;
+use sim_machine::sites::{ALWAYS, SiteRates, site_named};
+use sim_machine::world::World;
+use storage::shard::Shard;
 
 use super::topic::CheckResult;
-use crate::bandwidth::WriteCap;
-use crate::disk::SimDisk;
-use crate::random::Random;
-use crate::sites::{ALWAYS, SiteRates, site_named};
-use crate::world::World;
 
 /// A limit that runs reach, one that they do not, and none. Only the last keeps the backlog across a clean shutdown.
 const LIMITS: [Option<u64>; 4] = [Some(32 << 10), Some(1 << 30), None, None];

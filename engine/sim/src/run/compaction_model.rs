@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::config::{INFLATED_BYTES_MAX, TopicSettings};
-use engine::record::{BatchHeader, Records, crc_matches, payload};
+use base::record::{BatchHeader, Records, crc_matches, payload};
+use metadata::config::{INFLATED_BYTES_MAX, TopicSettings};
 
 /// A record that was given an offset.
 struct ModelRecord {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use engine::shard::Shard;
+use sim_machine::disk::SimDisk;
+use sim_machine::random::Random;
+use sim_machine::world::World;
+use storage::shard::Shard;
 
 use super::Op;
-use crate::disk::SimDisk;
-use crate::random::Random;
-use crate::world::World;
 
 /// A `flush.messages` that no run reaches.
 pub(super) const NEVER_FLUSHED: u64 = 1_000_000;

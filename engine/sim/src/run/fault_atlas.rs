@@ -14,15 +14,15 @@
 
 use std::collections::BTreeSet;
 
-use engine::base::PartitionKey;
-use engine::io::{BLOCK, FileName};
-use engine::journal::{FileHeader, Lane, file_number};
-use engine::log::CorruptRange;
+use base::PartitionKey;
+use base::io::{BLOCK, FileName};
+use sim_machine::random::Random;
+use sim_machine::world::World;
+use storage::journal::{FileHeader, Lane, file_number};
+use storage::log::CorruptRange;
 
 use super::plan::{CorruptionTarget, Rot};
 use super::stored_journal::{SegmentPages, StoredBacklog, core_dirs, covered_files, frames};
-use crate::random::Random;
-use crate::world::World;
 
 /// One page in so many is damaged where no start looks.
 const UNREAD_EVERY: u64 = 4;

@@ -1,18 +1,18 @@
 //! A life of the machine: its start, through recoveries that are cut short; what that start tells of damage; the
 //! comparison of everything with what was promised; and who lives in it then.
 
-use engine::base::PartitionKey;
-use engine::io::IO_BYTES_MAX;
-use engine::partition::HostedPartition;
-use engine::shard::{KnownCorruption, RecoveryReport, Shard};
+use base::PartitionKey;
+use base::io::IO_BYTES_MAX;
+use sim_machine::disk::SimDisk;
+use sim_machine::faults::{Buggify, CrashPoint};
+use sim_machine::start::{Recovered, recover_each};
+use storage::partition::HostedPartition;
+use storage::shard::{KnownCorruption, RecoveryReport, Shard};
 
 use super::machine::{BEAT, Machine, NO_ERRORS};
 use super::maintenance;
 use super::plan::{Crash, FaultProfile};
 use super::topic::CheckResult;
-use crate::disk::SimDisk;
-use crate::faults::{Buggify, CrashPoint};
-use crate::start::{Recovered, recover_each};
 
 const POOL_BYTES: usize = 16 * IO_BYTES_MAX;
 

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::base::{LeaderEpoch, Offset};
-use engine::config::TopicSettings;
-use engine::io::Disk;
-use engine::record::BatchHeader;
+use base::io::Disk;
+use base::record::BatchHeader;
+use base::{LeaderEpoch, Offset};
+use metadata::config::TopicSettings;
 
 use super::compaction_model::CompactionModel;
 use super::durability::flushed_end;
@@ -462,7 +462,7 @@ fn retention(settings: &TopicSettings) -> (Option<u64>, Option<u64>) {
 }
 
 /// The bytes of a fetch in one piece.
-pub(crate) fn joined<D: Disk>(fetched: &engine::shard::FetchedBatches<D::Chunk>) -> Vec<u8> {
+pub(crate) fn joined<D: Disk>(fetched: &storage::shard::FetchedBatches<D::Chunk>) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(fetched.bytes);
     fetched.slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
     bytes

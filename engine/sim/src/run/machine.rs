@@ -5,23 +5,22 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::{CoreId, JUMP_MS};
-use engine::shard::Shard;
+use base::{CoreId, JUMP_MS};
+use sim_machine::disk::SimDisk;
+use sim_machine::faults::CrashPoint;
+use sim_machine::random::Random;
+use sim_machine::world::World;
+use storage::shard::Shard;
 
-use super::Outcome;
 use super::backlog::check_limit;
 use super::durability::awaits_checkpoint;
 use super::fault_atlas::FaultAtlas;
 use super::incarnation::MachineIncarnation;
 use super::keep::ActSelection;
-use super::maintenance;
 use super::plan::{Act, Crash, FaultProfile, MachineSetup, Plan, Rot, StopKind};
 use super::story::Story;
 use super::topic::{CheckResult, Topic};
-use crate::disk::SimDisk;
-use crate::faults::CrashPoint;
-use crate::random::Random;
-use crate::world::World;
+use super::{Outcome, maintenance};
 
 /// A machine that was told to stop at a step and does not come there stops after this.
 const STOP_WITHIN: Duration = Duration::from_millis(60);

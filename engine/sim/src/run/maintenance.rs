@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use engine::shard::{KnownCorruption, Shard};
+use sim_machine::disk::SimDisk;
+use sim_machine::world::World;
+use storage::shard::{KnownCorruption, Shard};
 
 use super::story::Story;
 use super::topic::CheckResult;
-use crate::disk::SimDisk;
-use crate::world::World;
 
 /// How often it is looked whether a jump that is held is written down, and after how many looks it must be: the engine
 /// tries every five seconds.

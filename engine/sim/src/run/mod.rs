@@ -55,9 +55,8 @@ use std::time::Duration;
 
 use keep::ActSelection;
 use plan::Plan;
+use sim_machine::sites::{SiteRates, Sites};
 use story::Story;
-
-use crate::sites::{SiteRates, Sites};
 
 /// One act and the time before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use engine::base::Site;
-use engine::config::CleanerSettings;
-use engine::io::{BLOCK, DiskOp};
-use engine::shard::ShardSettings;
+use base::Site;
+use base::io::{BLOCK, DiskOp};
+use metadata::config::CleanerSettings;
+use sim_machine::PageCorruption;
+use sim_machine::faults::{Buggify, SilentFault, StepSide};
+use sim_machine::random::Random;
+use sim_machine::sites::ALWAYS;
+use storage::shard::ShardSettings;
 
 use super::Op;
 use super::backlog::BacklogPlan;
 use super::durability::{NEVER_FLUSHED, draw_flush_messages, insert_changes};
 use super::machine::{BEAT, BEATS_PER_ROUND};
 use super::topic_plan::TopicPlan;
-use crate::faults::{Buggify, SilentFault, StepSide};
-use crate::inode::PageCorruption;
-use crate::random::Random;
-use crate::sites::ALWAYS;
 
 /// The wall clock is set ahead or back by at most this, ms: a third of it or more is a jump.
 pub(super) const JUMP_MS_MAX: u64 = 3 * 3_600_000;

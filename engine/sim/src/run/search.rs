@@ -3,10 +3,11 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, PoisonError};
 
+use sim_machine::faults::StepSide;
+
 use super::SimulationPlan;
 use super::plan::Plan;
 use super::story::Story;
-use crate::faults::StepSide;
 
 /// A seed and what was wrong with it.
 pub type Failure = (u64, String);

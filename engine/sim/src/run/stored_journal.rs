@@ -2,13 +2,12 @@
 
 use std::ops::Range;
 
-use engine::base::PartitionKey;
-use engine::io::{BLOCK, FileName};
-use engine::journal::{EntryKind, FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView, file_name};
-use engine::partition::DeferredRange;
-use engine::shard::{Checkpoint, decode_state};
-
-use crate::world::World;
+use base::PartitionKey;
+use base::io::{BLOCK, FileName};
+use sim_machine::world::World;
+use storage::journal::{EntryKind, FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameView, file_name};
+use storage::partition::DeferredRange;
+use storage::shard::{Checkpoint, decode_state};
 
 /// Pages of a segment file.
 pub(super) type SegmentPages = (FileName, Range<usize>);

@@ -2,10 +2,9 @@
 
 use std::fmt;
 
-use engine::base::Site;
-use engine::shard::ShardStats;
-
-use crate::sites::{SiteCounts, site_named};
+use base::Site;
+use sim_machine::sites::{SiteCounts, site_named};
+use storage::shard::ShardStats;
 
 macro_rules! story {
     ($($(#[$doc:meta])* $name:ident,)*) => {

@@ -5,20 +5,20 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::{Offset, PartitionKey, ProducerEpoch, ProducerId, Signal, WallMs};
-use engine::log::{CorruptRange, CorruptionCause};
-use engine::partition::HostedPartition;
-use engine::record::{BatchBuilder, BatchHeader, Codec};
-use engine::shard::{
+use base::record::{BatchBuilder, BatchHeader, Codec};
+use base::{Offset, PartitionKey, ProducerEpoch, ProducerId, Signal, WallMs};
+use sim_machine::disk::SimDisk;
+use sim_machine::random::Random;
+use sim_machine::world::World;
+use storage::log::{CorruptRange, CorruptionCause};
+use storage::partition::HostedPartition;
+use storage::shard::{
     AppendError, DeleteRecords, DeleteRecordsError, FetchError, Shard, Ticket, TruncateError,
 };
 
 use super::fault_atlas;
 use super::ledger::{Ledger, joined};
 use super::topic_plan::{BIG_BYTES, TopicPlan, alter};
-use crate::disk::SimDisk;
-use crate::random::Random;
-use crate::world::World;
 
 /// What the disk could not read is tried again after this long, ms.
 const UNREADABLE_AGAIN_MS: i64 = 10_000;

@@ -1,12 +1,11 @@
 //! The partitions of a seed: how each is set up, and what its clients send.
 
-use engine::base::{CoreId, LeaderEpoch, PartitionKey, ProducerId, TopicId};
-use engine::config::{Cleanup, TopicSettings};
-use engine::io::IO_BYTES_MAX;
-use engine::partition::HostedPartition;
+use base::io::IO_BYTES_MAX;
+use base::{CoreId, LeaderEpoch, PartitionKey, ProducerId, TopicId};
+use metadata::config::{Cleanup, TopicSettings};
+use sim_machine::random::Random;
+use storage::partition::HostedPartition;
 use uuid::Uuid;
-
-use crate::random::Random;
 
 /// A record larger than any buffer.
 pub(super) const BIG_BYTES: u32 = IO_BYTES_MAX as u32 + 20_000;

@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
-use engine::base::{CoreId, LeaderEpoch, Offset, PartitionKey, ProducerEpoch, ProducerId};
-use engine::io::Runtime;
-use engine::metadata::{MetadataRecord, PartitionState, Position};
+use base::io::Runtime;
+use base::record::{BatchBuilder, Codec};
+use base::{CoreId, LeaderEpoch, Offset, PartitionKey, ProducerEpoch, ProducerId};
 use engine::node::OFFSETS_TOPIC;
-use engine::record::{BatchBuilder, Codec};
-use sim::runtime::SimRuntime;
+use metadata::{MetadataRecord, PartitionState, Position};
+use sim_machine::runtime::SimRuntime;
 use wire::create_topics::Topic;
-use wire::{ErrorCode, List, Message, Reader, Records, offset_for_leader_epoch as epochs, produce};
-use wire::{delete_records, find_coordinator, incremental_alter_configs as alter, offset_commit};
+use wire::{
+    ErrorCode, List, Message, Reader, Records, delete_records, find_coordinator,
+    incremental_alter_configs as alter, offset_commit, offset_for_leader_epoch as epochs, produce,
+};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 use crate::follower_reads::VERSION;
@@ -258,7 +260,7 @@ fn replicas_do_not_wait_for_the_metadata_of_a_broker_whose_disk_is_slow() {
     let leads_quorum =
         |machine: &usize| cluster.nodes[*machine].as_ref().expect("it runs").cores[0].metadata.leads_quorum();
     let slow = (0..BROKERS).find(|machine| !leads_quorum(machine)).expect("one leads");
-    let is_id = |node: engine::base::NodeId, machine: usize| node.0 as usize == machine + 1;
+    let is_id = |node: base::NodeId, machine: usize| node.0 as usize == machine + 1;
     let partitions = cluster.partitions("orders");
     let found = partitions.iter().find(|(_, state)| {
         state.core == CoreId(0) && state.leader.is_some_and(|leader| !is_id(leader, slow))

@@ -13,16 +13,17 @@ mod founding;
 
 use std::time::Duration;
 
-use engine::base::{NodeId, PartitionKey};
-use engine::io::Runtime;
+use base::io::Runtime;
+use base::record::{BatchBuilder, BatchHeader, Codec, Records as Walk, payload};
+use base::{NodeId, PartitionKey};
+use cluster::peer::Secret;
 use engine::node::PeerSetup;
-use engine::peer::Secret;
-use engine::record::{BatchBuilder, BatchHeader, Codec, Records as Walk, payload};
-use engine::shard::ReplicaOffsets;
+use sim::SimNode;
 use sim::node::{Connection, setup, with_log_dirs};
-use sim::runtime::SimRuntime;
-use sim::world::TaskHandle;
-use sim::{Net, PageCorruption, SimNode, Universe};
+use sim_machine::runtime::SimRuntime;
+use sim_machine::world::TaskHandle;
+use sim_machine::{Net, PageCorruption, Universe};
+use storage::shard::ReplicaOffsets;
 use uuid::Uuid;
 use wire::create_topics::{self, Topic, TopicConfig};
 use wire::{ErrorCode, List, Message, Reader, Records, fetch, produce};

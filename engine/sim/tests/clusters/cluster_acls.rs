@@ -1,6 +1,6 @@
 //! Authorization of client metrics subscriptions and UnregisterController.
 
-use engine::metadata::ResourceType;
+use metadata::ResourceType;
 use wire::describe_configs::RESOURCE_CLIENT_METRICS;
 use wire::{
     ErrorCode, alter_configs, describe_configs, get_telemetry_subscriptions,

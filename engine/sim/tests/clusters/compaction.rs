@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use engine::base::Offset;
-use engine::record::{BatchBuilder, Codec};
-use engine::txn::ProducerIdAndEpoch;
+use base::Offset;
+use base::record::{BatchBuilder, Codec};
+use coordinator::txn::ProducerIdAndEpoch;
 use wire::{ErrorCode, alter_partition_reassignments as reassign, delete_records};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
@@ -164,7 +164,7 @@ fn a_follower_keeps_its_log_while_the_leader_has_undetected_corruption() {
     let (shard, key) = replica(&cluster, LATE, TOPIC);
     let read =
         async move { shard.replica_log().read_for_replica(key, Offset(2), 0).await.expect("readable") };
-    let batch = sim::joined(&cluster.universe.run_until(LATE, read).slices);
+    let batch = sim_machine::joined(&cluster.universe.run_until(LATE, read).slices);
     assert!(batch.windows(9).any(|window| window == b"only copy"), "the follower discarded the record");
 }
 

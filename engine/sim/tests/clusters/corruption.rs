@@ -9,9 +9,9 @@ mod only_copy;
 
 use std::time::Duration;
 
-use engine::io::{BLOCK, FileName};
+use base::io::{BLOCK, FileName};
 use engine::node::OFFSETS_TOPIC;
-use sim::{Corruption, DiskSnapshot, World};
+use sim_machine::{Corruption, DiskSnapshot, World};
 use wire::{ErrorCode, List, Message, Reader, fetch, list_offsets};
 
 use self::fixture::{

@@ -1,7 +1,7 @@
 //! Dead-letter topics of share groups (KIP-1191).
 
-use engine::base::Offset;
-use engine::record::{BatchHeader, TimestampType, crc_matches};
+use base::Offset;
+use base::record::{BatchHeader, TimestampType, crc_matches};
 use sim::share_session::{ACCEPT, REJECT, RELEASE, ack};
 use wire::ErrorCode;
 use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};

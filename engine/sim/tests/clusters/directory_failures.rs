@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sim::World;
+use sim_machine::World;
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 use crate::txn_client::create;

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use engine::base::{Site, decide};
-use engine::io::{Disk, FileName};
-use engine::shard::StartCounters;
-use sim::faults::{CrashPoint, StepSide};
+use base::io::{Disk, FileName};
+use base::{Site, decide};
+use sim::SimNode;
 use sim::node::{POOL_BYTES, setup, with_log_dirs};
-use sim::{SimNode, World};
+use sim_machine::World;
+use sim_machine::faults::{CrashPoint, StepSide};
+use storage::shard::StartCounters;
 use uuid::Uuid;
 
 use crate::cluster::{BROKERS, Cluster, SETTLED};

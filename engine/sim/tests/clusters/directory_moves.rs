@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use engine::base::{ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, Codec};
-use sim::World;
+use base::record::{BatchBuilder, Codec};
+use base::{ProducerEpoch, ProducerId};
 use sim::node::{Connection, log_dir_path};
+use sim_machine::World;
 use wire::{
     ErrorCode, List, Message, Reader, Records, alter_replica_log_dirs as alter,
     describe_log_dirs as describe, produce,
@@ -213,7 +213,7 @@ fn a_full_or_failed_destination_leaves_the_replica_in_place() {
         fixture.cluster.universe.pass(2 * WHOLE);
         assert_eq!(fixture.describe(0, true), None, "the move is abandoned");
         assert!(fixture.produce());
-        disk.faults(|faults| *faults = sim::Faults::default());
+        disk.faults(|faults| *faults = sim_machine::Faults::default());
         fixture.cluster.universe.pass(WHOLE);
         fixture.assert_settled_on(0);
     }

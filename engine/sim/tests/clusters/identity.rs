@@ -1,10 +1,11 @@
 //! Copied and replaced data directories neither disturb a cluster nor split it.
 
-use engine::base::NodeId;
+use base::NodeId;
 use engine::node::PeerSetup;
+use sim::SimNode;
 use sim::node::setup;
-use sim::world::TaskHandle;
-use sim::{Net, SimNode};
+use sim_machine::Net;
+use sim_machine::world::TaskHandle;
 use uuid::Uuid;
 use wire::ErrorCode;
 

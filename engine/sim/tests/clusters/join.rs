@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::io::DiskOp;
+use base::io::DiskOp;
 use wire::{ErrorCode, Message, Reader, unregister_broker};
 
 use crate::cluster::{Cluster, SETTLED, WHOLE, id};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::base::Offset;
+use base::Offset;
 use wire::{ApiKey, List, Records, produce};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED};

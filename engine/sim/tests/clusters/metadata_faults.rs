@@ -2,13 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
-use engine::base::NodeId;
-use engine::controller::{QuorumRecovery, plan_quorum_recovery};
-use engine::metadata::{Image, ReplicaKey, StoredMetadata};
-use engine::quorum::ELECTION_TIMEOUT_MAX;
+use base::NodeId;
+use cluster::controller::{QuorumRecovery, plan_quorum_recovery};
+use cluster::quorum::ELECTION_TIMEOUT_MAX;
+use metadata::{Image, ReplicaKey, StoredMetadata};
 use sim::SimNode;
 use sim::node::{POOL_BYTES, setup};
-use sim::world::TaskHandle;
+use sim_machine::world::TaskHandle;
 use wire::create_topics::{ReplicaAssignment, Topic};
 use wire::{ErrorCode, create_partitions};
 

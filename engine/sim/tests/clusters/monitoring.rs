@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use engine::node::{Core, LagTimestampCache};
-use sim::runtime::SimRuntime;
+use sim_machine::runtime::SimRuntime;
 use wire::ErrorCode;
 
 use crate::cluster::{BROKERS, Cluster, SETTLED};

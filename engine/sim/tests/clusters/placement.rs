@@ -1,8 +1,8 @@
 //! Replica placement while brokers are down or cordoned, and what clients learn about followers.
 
-use engine::base::{ProducerEpoch, ProducerId};
+use base::record::{BatchBuilder, Codec};
+use base::{ProducerEpoch, ProducerId};
 use engine::node::OFFSETS_TOPIC;
-use engine::record::{BatchBuilder, Codec};
 use sim::SimNode;
 use sim::node::setup;
 use wire::create_topics::{ReplicaAssignment, Topic};

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use engine::base::{Bug, CoreId, Instant, LeaderEpoch, NodeId, Offset, plant};
-use engine::controller::{IsrChange, isr_records};
-use engine::metadata::Image;
-use engine::replica::{LeaderState, ReplicateResult};
+use base::{Bug, CoreId, Instant, LeaderEpoch, NodeId, Offset, plant};
+use cluster::controller::{IsrChange, isr_records};
+use cluster::replica::{LeaderState, ReplicateResult};
+use metadata::Image;
 use wire::{ErrorCode, create_topics};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};

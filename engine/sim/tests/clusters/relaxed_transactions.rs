@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::txn::ProducerIdAndEpoch;
+use coordinator::txn::ProducerIdAndEpoch;
 use wire::{ErrorCode, end_txn, find_coordinator, init_producer_id};
 
 use crate::cluster::{Cluster, SETTLED};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use engine::base::{NodeId, Offset};
-use engine::journal::FILE_HEADER_BYTES;
+use base::{NodeId, Offset};
+use storage::journal::FILE_HEADER_BYTES;
 use wire::ErrorCode;
 use wire::create_topics::{Topic, TopicConfig};
 

@@ -1,9 +1,9 @@
 //! All dedicated controllers are restored from backups or replaced, while the brokers stay intact.
 
-use engine::base::NodeId;
+use base::NodeId;
 use engine::node::StartupStatus;
 use sim::SimNode;
-use sim::world::TaskHandle;
+use sim_machine::world::TaskHandle;
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 use crate::metadata_faults::{create_on, image, recover, values};

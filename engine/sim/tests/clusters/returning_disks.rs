@@ -1,11 +1,11 @@
 //! A broker starts on an empty or outdated directory. Then the right one returns, or the operator accepts the loss.
 
-use engine::base::{CoreId, NodeId, PartitionKey};
-use engine::controller::{
+use base::{CoreId, NodeId, PartitionKey};
+use cluster::controller::{
     BrokerRegistration, PARTITIONS_PER_TOPIC_MAX, register_records, withhold_leadership,
 };
-use engine::metadata::{BrokerSession, MetadataRecord, PartitionState};
-use sim::Net;
+use metadata::{BrokerSession, MetadataRecord, PartitionState};
+use sim_machine::Net;
 use uuid::Uuid;
 use wire::ErrorCode;
 

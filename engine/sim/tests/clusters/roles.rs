@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use engine::base::NodeId;
-use engine::config::MAINTENANCE;
+use base::NodeId;
 use engine::node::{PeerSetup, StartupStatus};
+use metadata::config::MAINTENANCE;
+use sim::SimNode;
 use sim::node::setup;
-use sim::world::TaskHandle;
-use sim::{Net, SimNode};
+use sim_machine::Net;
+use sim_machine::world::TaskHandle;
 use wire::describe_configs::RESOURCE_BROKER;
 use wire::{
     ErrorCode, Message, Reader, describe_quorum, incremental_alter_configs as alter, unregister_controller,

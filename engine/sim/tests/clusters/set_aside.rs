@@ -1,7 +1,7 @@
 //! Elections and quorum recoveries neither destroy the last copy of a record nor undo a deletion.
 
-use engine::base::{NodeId, Offset, Site, decide};
-use engine::record::{BatchHeader, Records, crc_matches, payload};
+use base::record::{BatchHeader, Records, crc_matches, payload};
+use base::{NodeId, Offset, Site, decide};
 use sim::node::log_dir_path;
 use wire::{ErrorCode, Message, Reader, alter_replica_log_dirs as alter, delete_records};
 

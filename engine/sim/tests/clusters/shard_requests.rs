@@ -6,15 +6,17 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use engine::base::{PartitionKey, ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, Codec};
-use engine::shard::LogBounds;
-use engine::txn::ProducerIdAndEpoch;
+use base::record::{BatchBuilder, Codec};
+use base::{PartitionKey, ProducerEpoch, ProducerId};
+use coordinator::txn::ProducerIdAndEpoch;
 use sim::SimNode;
 use sim::node::Connection;
+use storage::shard::LogBounds;
 use wire::create_topics::{ReplicaAssignment, Topic};
-use wire::{ApiKey, ErrorCode, List, Message, Reader, Records};
-use wire::{end_txn, fetch, find_coordinator, init_producer_id, list_offsets, offset_commit, produce};
+use wire::{
+    ApiKey, ErrorCode, List, Message, Reader, Records, end_txn, fetch, find_coordinator, init_producer_id,
+    list_offsets, offset_commit, produce,
+};
 
 use crate::cluster::{BROKERS, Cluster, id};
 use crate::txn_client::{TRANSACTIONAL_ID, create};
@@ -35,7 +37,7 @@ pub(crate) fn batch(producer: Option<ProducerIdAndEpoch>) -> Vec<u8> {
         builder.set_producer(ProducerId(producer.id), ProducerEpoch(producer.epoch), 0);
         builder.set_transactional(true);
     }
-    builder.push(sim::world::WALL_AT_START, None, Some(&[7; 930]), &[]);
+    builder.push(sim_machine::world::WALL_AT_START, None, Some(&[7; 930]), &[]);
     builder.finish()
 }
 

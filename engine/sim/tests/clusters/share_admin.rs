@@ -1,15 +1,12 @@
 //! The admin APIs of share groups, and the authorization of coordinator requests.
 
-use engine::metadata::{Operation, ResourceType};
 use engine::node::LagTimestampCache;
+use metadata::{Operation, ResourceType};
 use sim::share_session::{ACCEPT, ack};
 use wire::{
-    ErrorCode, create_acls, create_partitions, delete_records, find_coordinator, share_group_describe,
-    share_group_heartbeat,
-};
-use wire::{
-    alter_share_group_offsets as alter, delete_share_group_offsets as delete,
-    describe_share_group_offsets as describe,
+    ErrorCode, alter_share_group_offsets as alter, create_acls, create_partitions, delete_records,
+    delete_share_group_offsets as delete, describe_share_group_offsets as describe, find_coordinator,
+    share_group_describe, share_group_heartbeat,
 };
 
 use crate::cluster::{BROKERS, Cluster, SETTLED};

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use sim::node::Connection;
 use sim::share_session::{Ack, ShareResponse, ShareSession};
-use sim::world::TaskHandle;
+use sim_machine::world::TaskHandle;
 use uuid::Uuid;
-use wire::{ErrorCode, Message, Reader};
-use wire::{find_coordinator, incremental_alter_configs as alter, share_group_heartbeat};
+use wire::{
+    ErrorCode, Message, Reader, find_coordinator, incremental_alter_configs as alter, share_group_heartbeat,
+};
 
 use crate::cluster::Cluster;
 

@@ -3,9 +3,9 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use engine::base::CoreId;
-use engine::record::{BatchBuilder, BatchHeader, Codec};
-use engine::txn::ProducerIdAndEpoch;
+use ::coordinator::txn::ProducerIdAndEpoch;
+use base::CoreId;
+use base::record::{BatchBuilder, BatchHeader, Codec};
 use sim::node::SimNode;
 use sim::share_session::{ACCEPT, CLOSE_EPOCH, REJECT, RELEASE, RENEW, ShareResponse, ShareSession, ack};
 use wire::{ErrorCode, alter_client_quotas as quotas, create_acls, delete_records};
@@ -67,7 +67,7 @@ fn consumer(cluster: &Cluster, member: &str) -> ShareConsumer {
 fn produce(cluster: &Cluster, batches: usize) {
     let mut builder = BatchBuilder::new(Codec::None);
     for _ in 0..10 {
-        builder.push(sim::world::WALL_AT_START, None, Some(&[7; 300]), &[]);
+        builder.push(sim_machine::world::WALL_AT_START, None, Some(&[7; 300]), &[]);
     }
     assert_eq!(send(cluster, TOPIC, 9, vec![builder.finish(); batches]), vec![ErrorCode::None; batches]);
 }

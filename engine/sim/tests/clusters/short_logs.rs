@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use engine::metadata::{METADATA_VERSION, PartitionState};
-use sim::DiskSnapshot;
+use metadata::{METADATA_VERSION, PartitionState};
+use sim_machine::DiskSnapshot;
 use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};
 use wire::{
     ErrorCode, Message, Reader, delete_records, describe_topic_partitions as describe,
@@ -348,6 +348,6 @@ fn an_operator_can_raise_the_metadata_version_but_not_lower_it() {
         })
     };
     let (ok, invalid) = (ErrorCode::None, ErrorCode::InvalidUpdateVersion);
-    let unsupported = i16::from(engine::controller::METADATA_VERSION_MAX) + 1;
+    let unsupported = i16::from(cluster::controller::METADATA_VERSION_MAX) + 1;
     assert_eq!([2, 4, 4, 2, unsupported, -1].map(update), [ok, ok, ok, invalid, invalid, invalid]);
 }

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use engine::base::{ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, Codec};
-use sim::world::TaskHandle;
-use wire::{ErrorCode, List, Message, Reader, Records};
-use wire::{add_partitions_to_txn, find_coordinator, init_producer_id, produce};
+use base::record::{BatchBuilder, Codec};
+use base::{ProducerEpoch, ProducerId};
+use sim_machine::world::TaskHandle;
+use wire::{
+    ErrorCode, List, Message, Reader, Records, add_partitions_to_txn, find_coordinator, init_producer_id,
+    produce,
+};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE};
 

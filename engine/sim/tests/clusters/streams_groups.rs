@@ -1,7 +1,7 @@
 //! Streams groups over the wire: internal topics, authorization, quotas and coordinator failover.
 
-use engine::group::StreamsStatus;
-use engine::metadata::{Operation, ResourceType};
+use ::coordinator::group::StreamsStatus;
+use metadata::{Operation, ResourceType};
 use wire::streams_group_heartbeat::{KeyValue, Request, Response, Subtopology, TopicInfo, Topology};
 use wire::{ErrorCode, alter_client_quotas as quotas, create_acls, streams_group_describe};
 

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
-use engine::base::{CoreId, PartitionKey};
-use engine::txn::ProducerIdAndEpoch;
+use base::{CoreId, PartitionKey};
+use coordinator::txn::ProducerIdAndEpoch;
+use sim::SimNode;
 use sim::node::setup;
-use sim::{SimNode, World};
-use wire::{ApiKey, ErrorCode, Message, Reader, alter_partition_reassignments as reassign};
-use wire::{create_topics, elect_leaders, find_coordinator, init_producer_id};
+use sim_machine::World;
+use wire::{
+    ApiKey, ErrorCode, Message, Reader, alter_partition_reassignments as reassign, create_topics,
+    elect_leaders, find_coordinator, init_producer_id,
+};
 
 use crate::cluster::{BROKERS, Cluster, SETTLED, WHOLE, id};
 use crate::shard_requests::{SINGLE, ShardClient};

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use engine::base::{PartitionKey, ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, BatchHeader, Codec, EndMarker, HEADER_BYTES, Records as Walk};
-use engine::shard::Shard;
-use engine::txn::ProducerIdAndEpoch;
-use sim::{SimDisk, joined};
+use base::record::{BatchBuilder, BatchHeader, Codec, EndMarker, HEADER_BYTES, Records as Walk};
+use base::{PartitionKey, ProducerEpoch, ProducerId};
+use coordinator::txn::ProducerIdAndEpoch;
+use sim_machine::{SimDisk, joined};
+use storage::shard::Shard;
 use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};
 use wire::{ErrorCode, List, Message, Reader, Records, produce, write_txn_markers};
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use engine::base::{NodeId, Offset};
-use engine::metadata::PartitionState;
-use engine::shard::DeleteRecords;
+use base::{NodeId, Offset};
+use metadata::PartitionState;
+use storage::shard::DeleteRecords;
 use uuid::Uuid;
 use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};
 use wire::{ErrorCode, Message, Reader, elect_leaders, incremental_alter_configs as alter};

@@ -1,8 +1,8 @@
 //! The contracts of `engine::io::Disk` and `engine::io::Network`, on what is simulated, under several seeds.
 
-use engine::io::Address;
-use sim::contract::{self, POOL_BYTES, links};
-use sim::{Net, Universe, World};
+use base::io::Address;
+use sim_machine::contract::{POOL_BYTES, links};
+use sim_machine::{Net, Universe, World, contract};
 
 fn on_simulated_disk(scenario: &'static str) {
     for seed in 0..20 {
@@ -12,8 +12,8 @@ fn on_simulated_disk(scenario: &'static str) {
     }
 }
 
-use sim::contract_tests;
-sim::for_each_scenario!(contract_tests, on_simulated_disk);
+use sim_machine::contract_tests;
+sim_machine::for_each_scenario!(contract_tests, on_simulated_disk);
 
 fn on_simulated_network(scenario: &'static str) {
     for seed in 0..20 {
@@ -28,4 +28,4 @@ fn on_simulated_network(scenario: &'static str) {
     }
 }
 
-sim::for_each_link_scenario!(contract_tests, on_simulated_network);
+sim_machine::for_each_link_scenario!(contract_tests, on_simulated_network);

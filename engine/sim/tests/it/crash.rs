@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-use engine::io::{BLOCK, Disk, DiskFault, DiskOp, FileName, Open};
-use sim::contract::POOL_BYTES;
-use sim::{SilentFault, SimDisk, World};
+use base::io::{BLOCK, Disk, DiskFault, DiskOp, FileName, Open};
+use sim_machine::contract::POOL_BYTES;
+use sim_machine::{SilentFault, SimDisk, World};
 
 const SEEDS: u64 = 300;
 
-fn chunk(disk: &SimDisk, fill: u8) -> sim::disk::Chunk {
+fn chunk(disk: &SimDisk, fill: u8) -> sim_machine::disk::Chunk {
     let mut buf = disk.take(BLOCK).unwrap();
     buf.fill(fill);
     disk.seal(buf, BLOCK)
 }
 
-async fn file(disk: &SimDisk) -> sim::disk::File {
+async fn file(disk: &SimDisk) -> sim_machine::disk::File {
     let file = disk.open(&FileName::new("d/a"), Open::OrCreate).await.unwrap();
     disk.sync_dir(&FileName::new("d")).await.unwrap();
     file

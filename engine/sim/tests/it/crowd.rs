@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use engine::base::NodeId;
-use engine::metadata::{MetadataRecord, PartitionState};
+use base::NodeId;
+use metadata::{MetadataRecord, PartitionState};
 use sim::crowd::{ClusterShape, LargeCluster, REAL};
 
 const SHAPE: ClusterShape = ClusterShape { brokers: 10, cores: 2, topics: 20, partitions: 1000 };

@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
-use engine::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use engine::config::TopicSettings;
-use engine::io::{Disk, DiskFault, DiskResult, FileName};
-use engine::metadata::{AppendError as MetadataError, ConfigResource, MetadataRecord};
-use engine::partition::HostedPartition;
-use engine::record::{BatchBuilder, BatchHeader, Codec};
-use engine::shard::{
+use ::metadata::config::TopicSettings;
+use ::metadata::{AppendError as MetadataError, ConfigResource, MetadataRecord};
+use ::storage::partition::HostedPartition;
+use ::storage::shard::{
     AppendError, AppendPurpose, DeleteRecords, RecoveryError, Shard, ShardSettings, SpaceLevel, SpaceLimits,
 };
-use sim::joined;
-use sim::{SimDisk, World, recover};
+use base::io::{Disk, DiskFault, DiskResult, FileName};
+use base::record::{BatchBuilder, BatchHeader, Codec};
+use base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use sim_machine::script::key;
+use sim_machine::{SimDisk, World, joined, recover, script as storage};
 
 use crate::metadata;
-use crate::storage::{self, key};
 
 const MIB: u64 = 1 << 20;
 const POOL: usize = 8 << 20;
@@ -36,7 +35,7 @@ fn limits() -> SpaceLimits {
 }
 
 /// The disk's word about a recovery: nothing else stops one here.
-fn of_disk(error: RecoveryError) -> engine::io::DiskError {
+fn of_disk(error: RecoveryError) -> base::io::DiskError {
     match error {
         RecoveryError::Disk(error) => error,
         refused => panic!("{refused}"),

@@ -2,19 +2,20 @@
 
 use std::time::Duration;
 
-use engine::base::{CoreId, Offset, PartitionKey, ProducerEpoch, ProducerId};
-use engine::config::TopicSettings;
-use engine::metadata::{MetadataRecord, Partition};
-use engine::partition::HostedPartition;
-use engine::record::{BatchBuilder, Codec};
-use engine::shard::{AppendError, FetchError, KnownCorruption, PartitionHandover, QuiescedPartition, Shard};
-use sim::faults::{CrashPoint, StepSide};
+use base::record::{BatchBuilder, Codec};
+use base::{CoreId, Offset, PartitionKey, ProducerEpoch, ProducerId};
+use metadata::config::TopicSettings;
+use metadata::{MetadataRecord, Partition};
+use sim::SimNode;
 use sim::node::{Connection, setup};
-use sim::{PageCorruption, SimDisk, SimNode, World, recover};
+use sim_machine::faults::{CrashPoint, StepSide};
+use sim_machine::script::{append, journals, key, on_core, produce};
+use sim_machine::{PageCorruption, SimDisk, World, recover};
+use storage::partition::HostedPartition;
+use storage::shard::{AppendError, FetchError, KnownCorruption, PartitionHandover, QuiescedPartition, Shard};
 use wire::{ErrorCode, Message, Reader, find_coordinator, offset_commit, offset_fetch};
 
 use crate::node::{create, fetch_from, read_all, send, start};
-use crate::storage::{append, journals, key, on_core, produce};
 
 const POOL: usize = 8 << 20;
 const CORES: u16 = 2;

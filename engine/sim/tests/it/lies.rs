@@ -1,10 +1,10 @@
 //! The simulator finds whoever leaves out an operation of the disk: one that only says that it did it shows within
 //! [`SEEDS_MAX`] seeds, from whichever seed one begins.
 
-use sim::SilentFault;
 use sim::run::SimulationPlan;
 use sim::run::plan::Plan;
 use sim::run::search::try_plan;
+use sim_machine::SilentFault;
 
 /// Where the search for each begins.
 pub(crate) const BASES: [u64; 3] = [0, 1_000_000, 2_000_000];

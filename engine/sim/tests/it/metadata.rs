@@ -3,16 +3,16 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use engine::base::{NodeId, TopicId};
-use engine::io::{BLOCK, Disk, DiskError, DiskOp, FileName};
-use engine::metadata::{
+use base::io::{BLOCK, Disk, DiskError, DiskOp, FileName};
+use base::{NodeId, TopicId};
+use cluster::quorum::Voter;
+use metadata::{
     AppendError, ApplyError, ConfigResource, Image, LOG_BYTES_MAX, MetadataRecord, OpenError, Position,
     ReplicaKey,
 };
-use engine::quorum::Voter;
-use sim::contract::POOL_BYTES;
-use sim::faults::{CrashPoint, StepSide};
-use sim::{PageCorruption, SilentFault, SimDisk, World};
+use sim_machine::contract::POOL_BYTES;
+use sim_machine::faults::{CrashPoint, StepSide};
+use sim_machine::{PageCorruption, SilentFault, SimDisk, World};
 
 type Log = Voter<SimDisk>;
 

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use engine::base::TopicId;
-use engine::io::DiskOp;
-use engine::metadata::MetadataRecord;
-use engine::record::{BatchBuilder, BatchHeader, Codec};
-use sim::faults::{CrashPoint, StepSide};
+use ::metadata::MetadataRecord;
+use base::TopicId;
+use base::io::DiskOp;
+use base::record::{BatchBuilder, BatchHeader, Codec};
+use sim::SimNode;
 use sim::node::{Connection, POOL_BYTES, setup};
-use sim::{SimNode, World};
+use sim_machine::World;
+use sim_machine::faults::{CrashPoint, StepSide};
 use wire::{ErrorCode, List, Message, Reader, Records, create_topics, delete_topics, fetch, produce};
 
 use crate::metadata;

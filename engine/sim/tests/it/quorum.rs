@@ -1,12 +1,12 @@
 //! Members of the metadata quorum that are told what a seed rarely tells them.
 
-use engine::base::{NodeId, TopicId};
-use engine::metadata::{EncodedEntry, MetadataRecord, OpenError, Position, ReplicaKey, bind, encode_records};
-use engine::quorum::{
+use base::{NodeId, TopicId};
+use cluster::quorum::{
     CommittedMetadata, MetadataCatchUpError, Observer, QuorumMember, RaftMessage, RaftMessageBody, Voter,
 };
-use sim::World;
+use metadata::{EncodedEntry, MetadataRecord, OpenError, Position, ReplicaKey, bind, encode_records};
 use sim::node::POOL_BYTES;
+use sim_machine::World;
 use uuid::Uuid;
 
 #[test]

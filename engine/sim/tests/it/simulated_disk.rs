@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use engine::io::{BLOCK, Disk, DiskFault, FileName, IO_BYTES_MAX, Open};
-use sim::disk::{Chunk, File};
-use sim::{SimDisk, World, WriteCap};
+use base::io::{BLOCK, Disk, DiskFault, FileName, IO_BYTES_MAX, Open};
+use sim_machine::disk::{Chunk, File};
+use sim_machine::{SimDisk, World, WriteCap};
 
 async fn create(world: &World) -> (SimDisk, File, Chunk) {
     let disk = world.disk(4 * IO_BYTES_MAX);

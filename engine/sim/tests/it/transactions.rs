@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use engine::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Verification};
-use engine::config::TopicSettings;
-use engine::io::{Disk, FileName};
-use engine::log::producers::{OPEN_MAX, ProducerError};
-use engine::record::{BatchBuilder, BatchHeader, Codec};
-use engine::shard::{AppendError, DeleteRecords, FetchError, Isolation, Marker, PeekPosition, Shard};
+use base::io::{Disk, FileName};
+use base::record::{BatchBuilder, BatchHeader, Codec};
+use base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Verification};
+use metadata::config::TopicSettings;
 use sim::run::SimulationPlan;
 use sim::run::search::try_plan;
 use sim::run::transactions::Plan;
-use sim::{SimDisk, World};
-
-use crate::storage::{hosted, journals, key, open, produce};
+use sim_machine::script::{hosted, journals, key, open, produce};
+use sim_machine::{SimDisk, World};
+use storage::log::producers::{OPEN_MAX, ProducerError};
+use storage::shard::{AppendError, DeleteRecords, FetchError, Isolation, Marker, PeekPosition, Shard};
 
 const POOL: usize = 8 << 20;
 
@@ -269,7 +268,7 @@ fn only_a_checkpoint_with_transactions_is_of_the_later_format() {
             match has_transactions {
                 true => assert_eq!(send(&w, &shard, 1, 0).await, 0),
                 false => {
-                    let plain = crate::storage::batch(1, 50);
+                    let plain = sim_machine::script::batch(1, 50);
                     assert_eq!(produce(&w, &shard, key(0), &plain).await, Offset(0));
                 }
             }

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::base::NodeId;
-use engine::io::Address;
+use base::NodeId;
+use base::io::Address;
+use cluster::peer::{PeerSendError, Secret};
 use engine::node::PeerSetup;
-use engine::peer::{PeerSendError, Secret};
-use sim::network::NetFaultCounts;
+use sim::SimNode;
 use sim::node::setup;
-use sim::{Net, SimNode, Universe};
+use sim_machine::network::NetFaultCounts;
+use sim_machine::{Net, Universe};
 use uuid::Uuid;
 
 const BROKERS: usize = 3;

@@ -21,26 +21,26 @@ use std::cell::Cell;
 use std::pin::pin;
 use std::time::Duration;
 
+use base::io::{Address, DiskError, Network, Runtime};
+use base::{CoreId, LogRateLimiter, NodeId};
+use cluster::controller::{BrokerRegistration, has_replicas};
+use cluster::peer::{
+    AcceptingBroker, ConnectingBroker, DialTarget, HandshakeError, HandshakeRefusal, InboundHandshake,
+    LocalBroker, OutboundHandshake,
+};
 use futures_util::future::{Either, join, select, select_all};
+use metadata::{
+    Broker, BrokerSession, OpenError, QuorumMembership, ReplicaKey, StoredMetadata, belongs, bind,
+    cluster_of, is_offered, offer,
+};
 use uuid::Uuid;
 
 use super::metadata_repair::{RequiredMetadata, repair_metadata};
 use super::sole_voter::catch_up_sole_voter;
-use crate::base::{CoreId, LogRateLimiter, NodeId};
-use crate::controller::{BrokerRegistration, has_replicas};
-use crate::io::{Address, DiskError, Network, Runtime};
-use crate::metadata::{
-    Broker, BrokerSession, OpenError, QuorumMembership, ReplicaKey, StoredMetadata, belongs, bind,
-    cluster_of, is_offered, offer,
-};
 use crate::node::peers::dial::{HANDSHAKE_TIMEOUT, RECONNECT_BACKOFF};
 use crate::node::peers::handshake::{PeerConnectError, accept_handshake, initiate_handshake};
 use crate::node::peers::queues::PeerSetup;
 use crate::node::start::setup::Setup;
-use crate::peer::{
-    AcceptingBroker, ConnectingBroker, DialTarget, HandshakeError, HandshakeRefusal, InboundHandshake,
-    LocalBroker, OutboundHandshake,
-};
 
 /// How long a sole voter or a dedicated controller listens before it creates a cluster, because its settings need not
 /// name the brokers. A running cluster dials a missing member at least every 3 s.

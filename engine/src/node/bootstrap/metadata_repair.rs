@@ -8,25 +8,23 @@ use std::cell::RefCell;
 use std::pin::pin;
 use std::time::Duration;
 
+use base::io::{Address, BLOCK, Disk, Link, Network, Runtime};
+use base::{CoreId, LogRateLimiter};
 use bytes::Bytes;
-use futures_util::future::{Either, select};
-
-use crate::base::{CoreId, LogRateLimiter};
-use crate::io::{Address, BLOCK, Disk, Link, Network, Runtime};
-use crate::metadata::{
-    OpenError, ReplicaKey, StartHistory, StoredMetadata, ballot_name, bind, replace_metadata,
+use cluster::peer::{
+    ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake,
+    PeerFrame, ProtocolVersions,
 };
+use cluster::quorum::QuorumMember;
+use futures_util::future::{Either, select};
+use metadata::{OpenError, ReplicaKey, StartHistory, StoredMetadata, ballot_name, bind, replace_metadata};
+
 use crate::node::peers::dial::HANDSHAKE_TIMEOUT;
 use crate::node::peers::handshake::{accept_handshake, initiate_handshake};
 use crate::node::peers::queues::PeerSetup;
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::metadata_copy::{CopyResponse, MetadataCopy, request_copy};
 use crate::node::start::setup::Setup;
-use crate::peer::{
-    ConnectingBroker, DialTarget, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake,
-    PeerFrame, ProtocolVersions,
-};
-use crate::quorum::QuorumMember;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 

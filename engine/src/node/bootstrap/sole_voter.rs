@@ -3,22 +3,22 @@
 //! That voter wrote every committed entry, so a broker with a later entry proves that the voter's directory is out of
 //! date.
 
+use base::io::{Disk, DiskError, Network, Runtime};
+use base::{CoreId, NodeId};
+use cluster::controller::is_quorum_recovery;
+use cluster::peer::{DialTarget, LocalBroker, OutboundHandshake, ProtocolVersions};
 use futures_util::future::join_all;
-use uuid::Uuid;
-
-use crate::base::{CoreId, NodeId};
-use crate::controller::is_quorum_recovery;
-use crate::io::{Disk, DiskError, Network, Runtime};
-use crate::metadata::{
+use metadata::{
     Image, MetadataProgress, OpenError, ProgressFile, QuorumMembership, ReplicaKey, StartHistory,
     StoredMetadata, belongs,
 };
+use uuid::Uuid;
+
 use crate::node::peers::dial::RECONNECT_BACKOFF;
 use crate::node::peers::handshake::initiate_handshake;
 use crate::node::peers::queues::PeerSetup;
 use crate::node::quorum::metadata_copy::request_newer;
 use crate::node::quorum::restored_controller::PEER_WAIT;
-use crate::peer::{DialTarget, LocalBroker, OutboundHandshake, ProtocolVersions};
 
 /// Before a sole voter boots, replaces its metadata if a reachable broker has later committed metadata.
 ///

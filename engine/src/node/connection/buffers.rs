@@ -8,10 +8,10 @@
 
 use std::cell::{Cell, RefCell};
 
+use base::Signal;
 use wire::Writer;
 
 use super::part::ReplyPart;
-use crate::base::Signal;
 use crate::node::sync::queue::{QueuePosition, WaitQueue};
 
 /// The smallest receive buffer, in bytes. Connections with little traffic use this size.

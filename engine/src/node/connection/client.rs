@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::sasl::Mechanism;
+use base::io::Runtime;
+use base::{CoreId, Instant};
+use metadata::security::ClientIdentity;
 
 use super::outbox::Outbox;
 use super::piece::RecordBytes;
 use super::reply::Reply;
-use crate::base::{CoreId, Instant};
-use crate::io::Runtime;
 use crate::node::measure::counters::CloseReason;
-use crate::security::ClientIdentity;
 use crate::telemetry::ClientSoftware;
 
 /// The client at the remote end of a connection.

@@ -5,7 +5,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::base::Signal;
+use base::Signal;
+
 use crate::node::sync::queue::{QueuePosition, WaitQueue};
 
 /// Counts the cores' read-memory budgets that are nearly exhausted.

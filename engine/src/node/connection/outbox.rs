@@ -10,13 +10,13 @@ use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::task::Poll;
 
+use base::io::Pieces;
+use base::{Instant, Signal};
 use smallvec::SmallVec;
 
 use super::buffers::Buffers;
 use super::reply::Reply;
 use super::shared_reply::{QueuedReply, ReplySlice, SharedReplies};
-use crate::base::{Instant, Signal};
-use crate::io::Pieces;
 use crate::node::limits::{IN_FLIGHT_REQUESTS_MAX, REPLY_BYTES_MAX};
 use crate::node::measure::counters::CloseReason;
 use crate::node::measure::stages::ResponseTiming;

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use crate::io::{Chunk, Loan, Runtime, Slice};
+use base::io::{Chunk, Loan, Runtime, Slice};
 
 /// A contiguous run of record bytes, usually sent directly from log memory without copying.
 pub enum RecordBytes<R: Runtime> {

@@ -1,12 +1,12 @@
 //! An encoded response. Record bytes are referenced instead of being written into the encoded buffer: they stay in
 //! log memory on this core or another, or in a separate heap copy.
 
+use base::Instant;
 use wire::{Segment, Writer};
 
 use super::buffers::Buffers;
 use super::leases::ResponseLeases;
 use super::part::ReplyPart;
-use crate::base::Instant;
 use crate::node::measure::stages::ResponseTiming;
 
 /// A complete response frame, ready to send.

@@ -3,10 +3,10 @@
 use std::ops::{Deref, Range};
 use std::rc::Rc;
 
+use base::io::Pieces;
 use smallvec::SmallVec;
 
 use super::reply::Reply;
-use crate::io::Pieces;
 
 /// A response in an outbox. It moves to the heap only when it is shared, so plain sends do not allocate.
 #[expect(clippy::large_enum_variant, reason = "boxing would allocate for every response")]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::base::CoreId;
+use base::CoreId;
 
 /// A connection does not migrate to a core that has at least this many more connections than its current core.
 const IMBALANCE_MAX: usize = 4;

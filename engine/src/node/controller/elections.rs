@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Instant, NodeId, PartitionKey};
+use cluster::controller::{ElectionInput, elect_longest_log, pending_elections};
+use metadata::{Image, MetadataRecord};
+
 use super::state::ClusterController;
-use crate::base::{Instant, NodeId, PartitionKey};
-use crate::controller::{ElectionInput, elect_longest_log, pending_elections};
-use crate::io::Runtime;
-use crate::metadata::{Image, MetadataRecord};
 use crate::node::quorum::change_log::ChangeCause;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey};
+use cluster::controller::{LogReport, UncleanCandidates};
+use cluster::peer::ProtocolVersions;
+
 use super::state::ClusterController;
-use crate::base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey};
-use crate::controller::{LogReport, UncleanCandidates};
-use crate::io::Runtime;
 use crate::node::peers::log_report::LogReports;
 use crate::node::peers::rpc_message::RpcMessage;
-use crate::peer::ProtocolVersions;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -5,10 +5,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use cluster::controller::{ControllerContext, complete_reassignments, live_brokers, raise_replication};
+use metadata::{Broker, Image, MetadataRecord};
+
 use super::state::ClusterController;
-use crate::controller::{ControllerContext, complete_reassignments, live_brokers, raise_replication};
-use crate::io::Runtime;
-use crate::metadata::{Broker, Image, MetadataRecord};
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::node::quorum::change_log::ChangeCause;
 

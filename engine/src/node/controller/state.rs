@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::{Instant, NodeId};
 use uuid::Uuid;
 
-use crate::base::{Instant, NodeId};
-use crate::io::Runtime;
 use crate::node::context::CoreContext;
 use crate::node::liveness::state::BrokerLiveness;
 use crate::node::peers::queues::PeerRpc;

@@ -9,15 +9,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::log_query::ReplicaLogs;
-use super::state::ClusterController;
-use crate::base::{Instant, NodeId, PartitionKey};
-use crate::controller::{
+use base::io::Runtime;
+use base::{Instant, NodeId, PartitionKey};
+use cluster::controller::{
     ControllerContext, ControllerError, UncleanCandidates, UncleanElectionInput, UncleanElectionResult,
     automatic_unclean_candidates, elect_unclean, requested_unclean_candidates, unclean_records,
 };
-use crate::io::Runtime;
-use crate::metadata::{Image, Position};
+use metadata::{Image, Position};
+
+use super::log_query::ReplicaLogs;
+use super::state::ClusterController;
 use crate::node::catalog::Catalog;
 use crate::node::quorum::change_log::ChangeCause;
 use crate::node::quorum::error::ControlError;

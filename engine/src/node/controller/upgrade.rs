@@ -6,10 +6,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Instant, NodeId};
+use cluster::controller::{METADATA_VERSION_MAX, metadata_version, upgrade_record};
+
 use super::state::ClusterController;
-use crate::base::{Instant, NodeId};
-use crate::controller::{METADATA_VERSION_MAX, metadata_version, upgrade_record};
-use crate::io::Runtime;
 use crate::node::quorum::change_log::ChangeCause;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Instant, NodeId};
+use cluster::controller::{VoterReadiness, is_cordoned, next_voters};
+use metadata::{Broker, ReplicaKey};
+
 use super::state::{ClusterController, VoterCandidacy};
-use crate::base::{Instant, NodeId};
-use crate::controller::{VoterReadiness, is_cordoned, next_voters};
-use crate::io::Runtime;
-use crate::metadata::{Broker, ReplicaKey};
 use crate::node::peers::rpc_message::RpcMessage;
 
 /// How often brokers report their candidacy and the active controller reviews the voter set.

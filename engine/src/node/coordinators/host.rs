@@ -4,10 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use base::{AppendId, Instant, LeaderEpoch, PartitionKey, Signal, Token};
 use rustc_hash::FxHashMap;
 
 use super::machine::{CoordinatorAction, CoordinatorMachine, CoordinatorWrite};
-use crate::base::{AppendId, Instant, LeaderEpoch, PartitionKey, Signal, Token};
 
 /// Why a coordinator cannot serve a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

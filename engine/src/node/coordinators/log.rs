@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::record::{BatchHeader, EndMarker, Records, payload};
+use base::{Bug, LeaderEpoch, PartitionKey, ProducerId, Verification, planted};
+use storage::log::producers::ProducerError;
+use storage::shard::{AppendError, AppendPurpose, Appended, FetchError, LogLoader, Marker, Ticket};
+
 use super::machine::{CoordinatorMachine, CoordinatorWriteError};
 use super::state::CoordinatorRuntime;
-use crate::base::{Bug, LeaderEpoch, PartitionKey, ProducerId, Verification, planted};
-use crate::io::Runtime;
-use crate::log::producers::ProducerError;
-use crate::record::{BatchHeader, EndMarker, Records, payload};
-use crate::shard::{AppendError, AppendPurpose, Appended, FetchError, LogLoader, Marker, Ticket};
 
 /// The limit on a batch's decompressed size. Ringlog does not compress coordinator batches, but Kafka may.
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
@@ -82,7 +83,7 @@ impl<R: Runtime, M: CoordinatorMachine> CoordinatorRuntime<R, M> {
         batch: &[u8],
         verification: Option<Verification>,
     ) -> Result<(), CoordinatorAppendFailure> {
-        if batch.len() > crate::config::BATCH_BYTES_MAX as usize {
+        if batch.len() > metadata::config::BATCH_BYTES_MAX as usize {
             return Err(CoordinatorAppendFailure::Refused(CoordinatorWriteError::TooLarge));
         }
         let attempt = || match verification {

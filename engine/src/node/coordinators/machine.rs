@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
+use coordinator::group::TxnContext;
+use storage::shard::Marker;
 use wire::DecodeError;
 
-use crate::base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
-use crate::group::TxnContext;
 use crate::node::catalog::Catalog;
-use crate::shard::Marker;
 
 /// A record's key and value. A value of `None` is a tombstone.
 pub(crate) type CoordinatorRecord = (Vec<u8>, Option<Vec<u8>>);

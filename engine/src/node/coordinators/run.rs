@@ -8,18 +8,19 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::record::{BatchBuilder, Codec};
+use base::{AppendId, Now, Verification};
+use coordinator::group::TxnContext;
+use metadata::Partition;
+use storage::shard::Marker;
+
 use super::host::{CoordinatorHost, CoordinatorNotReady};
 use super::log::CoordinatorAppendFailure;
 use super::machine;
 use super::machine::{CoordinatorMachine, CoordinatorWrite};
 use super::state::CoordinatorRuntime;
-use crate::base::{AppendId, Now, Verification};
-use crate::group::TxnContext;
-use crate::io::Runtime;
-use crate::metadata::Partition;
 use crate::node::limits::COORDINATOR_APPENDS_BYTES_MAX;
-use crate::record::{BatchBuilder, Codec};
-use crate::shard::Marker;
 
 /// How long a coordinator whose partition cannot be read waits before it tries again.
 const LOAD_RETRY_INTERVAL: Duration = Duration::from_secs(5);

@@ -4,14 +4,15 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::{Instant, Signal};
+use storage::shard::Shard;
+
 use super::host::{CoordinatorHost, CoordinatorNotReady};
 use super::machine::CoordinatorMachine;
-use crate::base::{Instant, Signal};
-use crate::io::Runtime;
 use crate::node::context::CoreContext;
 use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
-use crate::shard::Shard;
 
 /// Starts the background work that a coordinator requests.
 pub(in crate::node) type TaskSpawner<M> =

@@ -2,8 +2,9 @@
 
 use std::rc::Rc;
 
-use crate::controller::{ControllerContext, CreateTopic, check_topic_name, create_topics};
-use crate::io::Runtime;
+use base::io::Runtime;
+use cluster::controller::{ControllerContext, CreateTopic, check_topic_name, create_topics};
+
 use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::context::CoreContext;
 use crate::node::quorum::client::QuorumClient;

@@ -4,14 +4,17 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::record::{TimestampType, stamp_append_time};
+use base::{Offset, PartitionKey};
 use bytes::Bytes;
+use coordinator::group::partition_of;
+use coordinator::share::{DeadLetterBatch, DeadLetterContext, DeadLetterRange};
+use metadata::config::BATCH_BYTES_MAX;
+use storage::shard::{AppendError, FetchError, Shard};
 use wire::ErrorCode;
 
 use super::topic::{DeadLetterError, find_or_create};
-use crate::base::{Offset, PartitionKey};
-use crate::config::BATCH_BYTES_MAX;
-use crate::group::partition_of;
-use crate::io::Runtime;
 use crate::node::context::CoreContext;
 use crate::node::errors;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
@@ -20,9 +23,6 @@ use crate::node::quorum::client::QuorumClient;
 use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
 use crate::node::sync::local_lock::LocalLock;
-use crate::record::{TimestampType, stamp_append_time};
-use crate::shard::{AppendError, FetchError, Shard};
-use crate::share::{DeadLetterBatch, DeadLetterContext, DeadLetterRange};
 
 /// A retry after this timeout may duplicate dead letters, so it is as long as a producer's request timeout.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);

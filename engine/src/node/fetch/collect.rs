@@ -12,15 +12,15 @@
 
 use std::cell::{Cell, RefCell};
 
+use base::io::{Chunk, IO_BYTES_MAX, Runtime, Slice};
 use futures_util::future::join_all;
 use smallvec::SmallVec;
+use storage::log::index::AbortedTxn;
+use storage::shard::{FetchError, Isolation, LogBounds, MemoryRead};
 
 use super::state::FetchPlanner;
 use super::types::PartitionReadRequest;
-use crate::io::{Chunk, IO_BYTES_MAX, Runtime, Slice};
-use crate::log::index::AbortedTxn;
 use crate::node::connection::leases::LeaseGuard;
-use crate::shard::{FetchError, Isolation, LogBounds, MemoryRead};
 
 /// The number of partitions that one fetch reads from disk concurrently on one core.
 const CONCURRENT_READS_MAX: usize = 16;

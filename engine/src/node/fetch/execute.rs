@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::CoreId;
+use base::io::Runtime;
 use futures_util::future::join_all;
 use smallvec::SmallVec;
+use storage::shard::{FetchError, PeekPosition};
 use wire::fetch::Request;
 
 use super::collect::FetchReadOptions;
@@ -13,13 +16,10 @@ use super::plan::{ByteBudget, FetchScratch, FetchSessionMode, plan_round};
 use super::state::FetchPlanner;
 use super::target::FetchTarget;
 use super::types::PartitionReadResult;
-use crate::base::CoreId;
-use crate::io::Runtime;
 use crate::node::connection::leases::{LeaseGuard, ResponseLeases};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::limits::WATCHED_PARTITIONS_MAX;
 use crate::node::purgatory::fetch::DelayedFetch;
-use crate::shard::{FetchError, PeekPosition};
 
 /// The upper limit on a request's `max_wait_ms`.
 const WAIT_MAX: Duration = Duration::from_secs(60);

@@ -1,8 +1,9 @@
 //! Chooses the order in which a fetch reads its partitions, and divides the response's byte budget among them.
 
+use base::PartitionKey;
+use base::io::Runtime;
+
 use super::target::FetchTarget;
-use crate::base::PartitionKey;
-use crate::io::Runtime;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::limits::FETCH_REUSED_PARTITIONS_MAX;
 

@@ -2,16 +2,17 @@
 
 use std::rc::Rc;
 
+use base::CoreId;
+use base::io::{Chunk, Loan, Runtime, Slice};
+use storage::log::index::AbortedTxn;
+use storage::shard::{FetchError, LogBounds, MemoryRead};
+
 use super::collect::{CollectedPartition, CollectedRecords, FetchReadOptions};
 use super::state::FetchPlanner;
 use super::types::{LocalMemoryRead, PartitionReadRequest, PartitionReadResult};
-use crate::base::CoreId;
-use crate::io::{Chunk, Loan, Runtime, Slice};
-use crate::log::index::AbortedTxn;
 use crate::node::connection::leases::LeaseGuard;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::mailbox::message::CoreMessage;
-use crate::shard::{FetchError, LogBounds, MemoryRead};
 
 /// A handle to record bytes in a buffer that another core owns.
 pub(super) type LentSlice<R> = <<R as Runtime>::Loan as Loan<Chunk<R>>>::Lent;

@@ -2,11 +2,12 @@
 
 use std::rc::Rc;
 
+use base::CoreId;
+use base::io::{Chunk, Loan, Runtime, Slice};
+
 use super::collect::{SLICE_BYTES_MIN, pinned_bytes};
 use super::read::LentSlice;
 use super::state::FetchPlanner;
-use crate::base::CoreId;
-use crate::io::{Chunk, Loan, Runtime, Slice};
 use crate::node::connection::leases::LeaseGuard;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::mailbox::message::CoreMessage;

@@ -3,18 +3,18 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use base::PartitionKey;
+use base::io::Runtime;
 use slab::Slab;
+use storage::log::CorruptRange;
+use storage::shard::Shard;
 
 use super::types::OpenLoan;
-use crate::base::PartitionKey;
-use crate::io::Runtime;
-use crate::log::CorruptRange;
 use crate::node::connection::leases::LeaseBudget;
 use crate::node::context::CoreContext;
 use crate::node::purgatory::state::Purgatory;
 use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
-use crate::shard::Shard;
 
 /// Plans the reads of a fetch within its byte budget, and executes them on the cores that host the partitions.
 pub(in crate::node) struct FetchPlanner<R: Runtime> {

@@ -2,16 +2,16 @@
 
 use std::ops::Range;
 
+use base::io::Runtime;
+use base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey};
+use storage::log::EpochEnd;
+use storage::log::index::AbortedTxn;
+use storage::shard::{FetchError, Isolation, LogBounds, PeekPosition, PeekResult};
 use wire::{ErrorCode, LeaderIdAndEpoch};
 
 use super::types::{LocalMemoryRead, PartitionReadRequest, PartitionReadResult};
-use crate::base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey};
-use crate::io::Runtime;
-use crate::log::EpochEnd;
-use crate::log::index::AbortedTxn;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::errors;
-use crate::shard::{FetchError, Isolation, LogBounds, PeekPosition, PeekResult};
 
 /// One partition of a fetch: the requested position, the partition's state and the result of the read.
 pub(crate) struct FetchTarget {

@@ -2,12 +2,13 @@
 
 use std::ops::Range;
 
-use crate::base::{Offset, PartitionKey};
-use crate::io::{Chunk, Runtime, Slice};
-use crate::log::index::AbortedTxn;
+use base::io::{Chunk, Runtime, Slice};
+use base::{Offset, PartitionKey};
+use storage::log::index::AbortedTxn;
+use storage::shard::{Isolation, LogBounds};
+
 use crate::node::connection::leases::LeaseGuard;
 use crate::node::connection::piece::RecordBytes;
-use crate::shard::{Isolation, LogBounds};
 
 /// A request to read one partition for a fetch.
 #[derive(Clone, Copy, Debug)]

@@ -5,16 +5,17 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::state::{Follower, FollowerInbox, LeaderOffsets, PendingReplicateResponse};
-use crate::base::{Bug, LeaderEpoch, PartitionKey, planted};
-use crate::io::Runtime;
-use crate::node::peers::queues::PeerCore;
-use crate::record::{BatchHeader, crc_matches};
-use crate::replica::{
+use base::io::Runtime;
+use base::record::{BatchHeader, crc_matches};
+use base::{Bug, LeaderEpoch, PartitionKey, planted};
+use cluster::replica::{
     ReplicateMode, ReplicatePartition, ReplicatePartitionResponse, ReplicateRequest, ReplicateResponse,
     ReplicateResult,
 };
-use crate::shard::{AppendPurpose, SegmentCopyError, Ticket, TruncateError};
+use storage::shard::{AppendPurpose, SegmentCopyError, Ticket, TruncateError};
+
+use super::state::{Follower, FollowerInbox, LeaderOffsets, PendingReplicateResponse};
+use crate::node::peers::queues::PeerCore;
 
 /// How long a request with an unknown leader epoch waits for the metadata. It blocks later requests meanwhile.
 const METADATA_WAIT: Duration = Duration::from_millis(100);

@@ -1,10 +1,11 @@
 //! Keeps a follower from truncating committed records. `replicas/data_loss` describes how the leader reacts.
 
+use base::io::Runtime;
+use base::{Offset, PartitionKey, Tombstones};
+use cluster::replica::{ReplicateMode, ReplicatePartition};
+use storage::shard::ReplicaOffsets;
+
 use super::state::Follower;
-use crate::base::{Offset, PartitionKey};
-use crate::io::Runtime;
-use crate::replica::{ReplicateMode, ReplicatePartition, Tombstones};
-use crate::shard::ReplicaOffsets;
 
 impl<R: Runtime> Follower<R> {
     /// On a follower: the offset from which the leader lacks committed records, if `request` would truncate any.
@@ -83,8 +84,9 @@ fn is_resent(request: &ReplicatePartition, committed: Offset, is_compacted: bool
 
 #[cfg(test)]
 mod tests {
+    use base::LeaderEpoch;
+
     use super::*;
-    use crate::base::LeaderEpoch;
 
     #[test]
     fn epochs_that_compaction_removed_are_not_taken_for_lost_records() {

@@ -3,16 +3,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Bug, Offset, planted};
 use bytes::Bytes;
+use cluster::peer::ProtocolVersions;
+use cluster::replica::{ReplicateResponse, ReplicateResult};
+use storage::shard::{DeleteRecords, Ticket};
 
 use super::state::{Follower, LeaderOffsets, PendingReplicateResponse};
-use crate::base::{Bug, Offset, planted};
-use crate::io::Runtime;
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
-use crate::peer::ProtocolVersions;
-use crate::replica::{ReplicateResponse, ReplicateResult};
-use crate::shard::{DeleteRecords, Ticket};
 
 /// How long a response waits for a connection to the leader. By then the leader has timed out the request.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);

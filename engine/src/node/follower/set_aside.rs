@@ -4,13 +4,14 @@
 
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::{Bug, planted};
+use cluster::controller::may_truncate_acknowledged;
+use cluster::replica::{ReplicateMode, ReplicatePartition};
+use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
+use storage::shard::{QuiesceError, SetAsideError};
+
 use super::state::{Follower, TailAtRisk, TailCopy};
-use crate::base::{Bug, planted};
-use crate::controller::may_truncate_acknowledged;
-use crate::io::Runtime;
-use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
-use crate::replica::{ReplicateMode, ReplicatePartition};
-use crate::shard::{QuiesceError, SetAsideError};
 
 impl<R: Runtime> Follower<R> {
     /// Whether the truncation that `request` demands may proceed. If not, a copy is running.

@@ -4,18 +4,18 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::{Offset, PartitionKey, Signal};
+use cluster::replica::{ReplicatePartition, ReplicateRequest, ReplicateResponse};
 use rustc_hash::FxHashMap;
+use storage::log::set_aside::SetAsideManifest;
+use storage::shard::{Shard, Ticket};
 
-use crate::base::{Offset, PartitionKey, Signal};
-use crate::io::Runtime;
-use crate::log::set_aside::SetAsideManifest;
 use crate::node::context::CoreContext;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::repair::state::ReplicaRepair;
 use crate::node::replicas::state::ReplicaManager;
 use crate::node::sync::ticket_queue::TicketQueue;
-use crate::replica::{ReplicatePartition, ReplicateRequest, ReplicateResponse};
-use crate::shard::{Shard, Ticket};
 
 /// Appends the batches that leaders on other brokers send to this core, and responds once they are durable.
 pub(in crate::node) struct Follower<R: Runtime> {

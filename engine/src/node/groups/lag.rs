@@ -11,13 +11,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::{CoreId, NodeId, Offset, PartitionKey};
 use futures_util::future::join_all;
 
 use super::lag_report::{CommitLag, GroupLag};
 use super::lag_selection::LagSelection;
 use super::run::Groups;
-use crate::base::{CoreId, NodeId, Offset, PartitionKey};
-use crate::io::Runtime;
 use crate::node::limits::{LAG_COLD_READS_MAX, LAG_QUERY_PARTITIONS_MAX, LAG_QUERY_TIMEOUT};
 use crate::node::peers::lag_query::{FirstUnread, LagQuery, LagResult};
 use crate::node::peers::queues::PeerCore;

@@ -1,7 +1,7 @@
 //! The results of a consumer lag computation.
 
-use crate::group::GroupActivity;
-use crate::share::ShareSnapshot;
+use coordinator::group::GroupActivity;
+use coordinator::share::ShareSnapshot;
 
 /// A group's committed offset and lag in one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use coordinator::group::GroupActivity;
+
 use super::lag_report::{CommitLag, GroupLag, TopicLag};
-use crate::group::GroupActivity;
 use crate::node::limits::{GROUP_SERIES_BYTES_MAX, LAG_OFFSETS_MAX};
 
 /// The offsets selected so far.

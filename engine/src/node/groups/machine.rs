@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
+use coordinator::group::{Coordinator, Effect, GroupError, GroupRequest, GroupResponse, ReplayOutcome};
+use storage::shard::Marker;
 use wire::DecodeError;
 
-use crate::base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
-use crate::group::{Coordinator, Effect, GroupError, GroupRequest, GroupResponse, ReplayOutcome};
 use crate::node::catalog::{Catalog, OFFSETS_TOPIC};
 use crate::node::coordinators::machine::{
     CoordinatorAction, CoordinatorMachine, CoordinatorWrite, CoordinatorWriteError,
 };
-use crate::shard::Marker;
 
 /// The maximum number of inconsistent groups named in one log message.
 const LOGGED_GROUPS_MAX: usize = 8;

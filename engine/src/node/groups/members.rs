@@ -1,11 +1,11 @@
 //! The members of a group for the admin pages, in one form for all group types.
 
+use base::io::Runtime;
+use coordinator::group::{Coordinator, DescribedConsumer, DescribedMember};
 use wire::stored::consumer_protocol::assignment;
 use wire::streams_group_describe;
 
 use super::run::Groups;
-use crate::group::{Coordinator, DescribedConsumer, DescribedMember};
-use crate::io::Runtime;
 use crate::node::catalog::OFFSETS_TOPIC;
 
 /// A member of a group.

@@ -2,19 +2,19 @@
 
 use std::rc::Rc;
 
-use wire::ErrorCode;
-
-use crate::base::{ProducerEpoch, ProducerId};
-use crate::group::{
+use base::io::Runtime;
+use base::{ProducerEpoch, ProducerId};
+use coordinator::group::{
     Coordinator, FetchedOffsets, GroupError, GroupListing, GroupRequest, GroupResponse, TransactionEnd,
 };
-use crate::io::Runtime;
+use storage::shard::{Marker, Shard};
+use wire::ErrorCode;
+
 use crate::node::context::CoreContext;
 use crate::node::coordinators::host::CoordinatorNotReady;
 use crate::node::coordinators::state::CoordinatorRuntime;
 use crate::node::errors;
 use crate::node::peers::queues::PeerRpc;
-use crate::shard::{Marker, Shard};
 
 /// Queries and maintains the consumer groups that this core coordinates.
 pub struct Groups<R: Runtime> {

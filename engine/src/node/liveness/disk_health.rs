@@ -15,17 +15,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{CoreId, Instant, NodeId, PartitionKey};
+use cluster::controller::{handover_records, unwritable_leader_records};
+use cluster::peer::ProtocolVersions;
+use storage::shard::{Shard, SpaceLevel};
 use uuid::Uuid;
 
 use super::state::BrokerLiveness;
-use crate::base::{CoreId, Instant, NodeId, PartitionKey};
-use crate::controller::{handover_records, unwritable_leader_records};
-use crate::io::Runtime;
 use crate::node::catalog::Catalog;
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::change_log::ChangeCause;
-use crate::peer::ProtocolVersions;
-use crate::shard::{Shard, SpaceLevel};
 
 /// How often a broker checks the disk health of its cores and reports problems.
 pub(super) const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);

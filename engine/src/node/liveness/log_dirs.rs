@@ -3,11 +3,12 @@
 
 use std::rc::Rc;
 
+use base::io::Runtime;
+use cluster::controller::{DirectoryReport, directory_records};
+use metadata::{BrokerDirectory, DirectoryHealth, Image, MetadataRecord};
+
 use super::disk_health::{DISK_CHECK_INTERVAL, SlowDiskDetector};
 use super::state::BrokerLiveness;
-use crate::controller::{DirectoryReport, directory_records};
-use crate::io::Runtime;
-use crate::metadata::{BrokerDirectory, DirectoryHealth, Image, MetadataRecord};
 use crate::node::quorum::change_log::ChangeCause;
 
 impl<R: Runtime> BrokerLiveness<R> {

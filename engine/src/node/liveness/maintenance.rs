@@ -3,11 +3,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::NodeId;
+use base::io::Runtime;
+use cluster::controller::{handover_records, is_in_maintenance};
+use metadata::Image;
+
 use super::state::BrokerLiveness;
-use crate::base::NodeId;
-use crate::controller::{handover_records, is_in_maintenance};
-use crate::io::Runtime;
-use crate::metadata::Image;
 use crate::node::quorum::change_log::ChangeCause;
 
 /// Polling is needed because the availability of a successor can change without a metadata change.

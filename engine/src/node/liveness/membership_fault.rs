@@ -3,9 +3,10 @@
 
 use std::sync::atomic::Ordering;
 
+use base::io::Runtime;
+use metadata::VoterSet;
+
 use super::state::BrokerLiveness;
-use crate::io::Runtime;
-use crate::metadata::VoterSet;
 
 /// The reason that the cluster cannot count on this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

@@ -5,8 +5,9 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::io::Runtime;
+
 use super::state::BrokerLiveness;
-use crate::io::Runtime;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 

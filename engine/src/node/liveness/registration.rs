@@ -1,11 +1,12 @@
 //! The steps that tie a registration to the directory on which the broker runs.
 
+use base::io::Runtime;
+use base::{Bug, planted};
+use cluster::controller::StartingDirectory;
+use metadata::{Image, StartHistory};
+
 use super::sessions::RETRY_BACKOFF;
 use super::state::BrokerLiveness;
-use crate::base::{Bug, planted};
-use crate::controller::StartingDirectory;
-use crate::io::Runtime;
-use crate::metadata::{Image, StartHistory};
 
 impl<R: Runtime> BrokerLiveness<R> {
     /// Waits until `meta/starts` lists this incarnation or, if the disk is full, is gone. A file without the registered

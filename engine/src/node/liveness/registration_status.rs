@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use base::io::Runtime;
+use cluster::controller::{BrokerRegistration, has_replicas};
+
 use super::state::BrokerLiveness;
-use crate::controller::{BrokerRegistration, has_replicas};
-use crate::io::Runtime;
 use crate::node::peers::startup_status::StartupStatus;
 use crate::node::quorum::error::ControlError;
 

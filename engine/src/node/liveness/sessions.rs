@@ -17,17 +17,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
+use cluster::controller::{
+    BrokerRegistration, absent_replica_records, completes_fencing, fence_records, preferred_leader_records,
+    quarantine_records, register_records, returned_replica_records, withhold_leadership,
+};
+use metadata::{AbsentReplica, Image, read_unflushed};
 use uuid::Uuid;
 
 use super::disk_health::DISK_CHECK_INTERVAL;
 use super::state::BrokerLiveness;
-use crate::base::{Bug, CoreId, Instant, NodeId, PartitionKey, Signal, planted};
-use crate::controller::{
-    BrokerRegistration, absent_replica_records, completes_fencing, fence_records, preferred_leader_records,
-    quarantine_records, register_records, returned_replica_records, withhold_leadership,
-};
-use crate::io::Runtime;
-use crate::metadata::{AbsentReplica, Image, read_unflushed};
 use crate::node::catalog::Catalog;
 use crate::node::quorum::change_log::ChangeCause;
 
@@ -143,8 +143,7 @@ impl<R: Runtime> BrokerLiveness<R> {
                         self.is_broker_available(node)
                     });
                 withhold_leadership(&mut records, &registration, |key| self.context.node.was_incomplete(key));
-                records
-                    .extend(crate::metadata::cluster_name::initial_record(catalog.image(), catalog.broker()));
+                records.extend(metadata::cluster_name::initial_record(catalog.image(), catalog.broker()));
                 records.extend(directories);
                 records.extend(cordon.records(catalog.image()));
                 if records.is_empty() {

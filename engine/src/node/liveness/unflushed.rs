@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{CoreId, TopicId};
+use metadata::{read_unflushed, write_unflushed};
+
 use super::state::BrokerLiveness;
-use crate::base::{CoreId, TopicId};
-use crate::io::Runtime;
-use crate::metadata::{read_unflushed, write_unflushed};
 use crate::node::catalog::Catalog;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);

@@ -7,15 +7,15 @@ use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use base::{CoreId, PartitionKey, Signal, Verification};
 use bytes::Bytes;
 use slab::Slab;
+use storage::shard::{AppendError, Appended};
 
 use super::registry::ComponentRegistry;
-use crate::base::{CoreId, PartitionKey, Signal, Verification};
 use crate::node::limits::CROSS_CORE_BYTES_MAX;
 use crate::node::measure::counters::Counters;
 use crate::node::purgatory::produce::{AckErrors, Acks, AppendSink};
-use crate::shard::{AppendError, Appended};
 
 /// A batch to be appended on another core.
 #[derive(Debug)]

@@ -25,9 +25,8 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use base::Instant;
 use hdrhistogram::Histogram;
-
-use crate::base::Instant;
 
 /// The resolution of the latency histograms, in nanoseconds.
 const NANOS_MIN: u64 = 8;

@@ -4,9 +4,8 @@
 use std::cell::RefCell;
 use std::ops::AddAssign;
 
+use base::TopicId;
 use rustc_hash::FxHashMap;
-
-use crate::base::TopicId;
 
 /// What clients have written to and read from a topic. Replication is not included.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

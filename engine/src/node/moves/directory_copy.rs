@@ -4,14 +4,14 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::{BLOCK, DiskError, DiskFault, FileName, Runtime};
+use base::{CoreId, PartitionKey};
+use storage::log::names::SegmentFile;
+use storage::shard::{CopyPhase, FileCopyError, FileLengths, FilesVersion};
 use uuid::Uuid;
 
 use super::directory_queue::DirectoryMoveQueue;
-use crate::base::{CoreId, PartitionKey};
-use crate::io::{BLOCK, DiskError, DiskFault, FileName, Runtime};
-use crate::log::names::SegmentFile;
 use crate::node::context::CoreContext;
-use crate::shard::{CopyPhase, FileCopyError, FileLengths, FilesVersion};
 
 /// The most bytes per read, write and flush. This bounds the memory of a move.
 const STEP_BYTES_MAX: u64 = 4 << 20;

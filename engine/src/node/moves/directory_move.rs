@@ -18,20 +18,20 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::io::{DiskResult, Runtime};
+use base::{Bug, CoreId, LeaderEpoch, PartitionKey, planted};
+use cluster::controller::move_to_directory;
+use metadata::MoveIntent;
+use storage::shard::{CopyPhase, FileCopyError, QuiescedPartition, SpaceLevel};
 use uuid::Uuid;
 
 use super::directory_copy::{MoveError, MoveRoute, ReplicaCopy};
 use super::directory_queue::{DirectoryMoveQueue, FutureReplica};
 use super::state::PartitionMover;
-use crate::base::{Bug, CoreId, LeaderEpoch, PartitionKey, planted};
-use crate::controller::move_to_directory;
-use crate::io::{DiskResult, Runtime};
-use crate::metadata::MoveIntent;
 use crate::node::catalog::Catalog;
 use crate::node::context::CoreContext;
 use crate::node::quorum::change_log::ChangeCause;
 use crate::node::quorum::client::QuorumClient;
-use crate::shard::{CopyPhase, FileCopyError, QuiescedPartition, SpaceLevel};
 
 /// The replica is quiesced after a pass that copied no more than this.
 const CAUGHT_UP_BYTES: u64 = 32 << 20;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::ops::Bound;
 
+use base::io::{Disk, DiskResult, FileName};
+use base::{Offset, PartitionKey, Signal, TopicId};
 use uuid::Uuid;
 
-use crate::base::{Offset, PartitionKey, Signal, TopicId};
-use crate::io::{Disk, DiskResult, FileName};
 use crate::node::sync::local_lock::LocalLock;
 
 /// Has the text line `<topic ID> <partition> <destination directory ID>` for each move.

@@ -2,10 +2,11 @@
 
 use std::rc::Rc;
 
+use base::io::{DiskResult, Runtime};
+use base::{LeaderEpoch, PartitionKey};
+use storage::shard::QuiescedPartition;
+
 use super::state::PartitionMover;
-use crate::base::{LeaderEpoch, PartitionKey};
-use crate::io::{DiskResult, Runtime};
-use crate::shard::QuiescedPartition;
 
 impl<R: Runtime> PartitionMover<R> {
     /// Whether this core's directory is free of files of the partition. If not, their removal is started.

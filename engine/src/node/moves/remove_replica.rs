@@ -17,13 +17,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Bug, PartitionKey, planted};
+use metadata::Partition;
+use metadata::config::TopicSettings;
+use storage::shard::WithdrawnReplica;
+
 use super::state::PartitionMover;
-use crate::base::{Bug, PartitionKey, planted};
-use crate::config::TopicSettings;
-use crate::io::Runtime;
-use crate::metadata::Partition;
 use crate::node::catalog::{TopicEntry, hosted};
-use crate::shard::WithdrawnReplica;
 
 /// The pause after a failed checkpoint or deletion.
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_secs(1);

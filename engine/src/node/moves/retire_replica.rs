@@ -4,14 +4,15 @@
 
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::{LeaderEpoch, Offset, PartitionKey};
+use cluster::controller::{is_quorum_recovery, leader_may_lack, may_truncate_acknowledged};
+use metadata::Image;
+use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
+use storage::shard::{QuiesceError, QuiescedPartition, SetAsideError};
+
 use super::remove_replica::RETRY_BACKOFF;
 use super::state::PartitionMover;
-use crate::base::{LeaderEpoch, Offset, PartitionKey};
-use crate::controller::{is_quorum_recovery, leader_may_lack, may_truncate_acknowledged};
-use crate::io::Runtime;
-use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
-use crate::metadata::Image;
-use crate::shard::{QuiesceError, QuiescedPartition, SetAsideError};
 
 const UNKNOWN_EPOCH: LeaderEpoch = LeaderEpoch(-1);
 

@@ -16,14 +16,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{CoreId, PartitionKey};
+use cluster::controller::{ControllerContext, move_to_core};
+use metadata::MetadataRecord;
+use storage::shard::{PartitionHandover, QuiescedPartition};
+
 use super::state::PartitionMover;
-use crate::base::{CoreId, PartitionKey};
-use crate::controller::{ControllerContext, move_to_core};
-use crate::io::Runtime;
-use crate::metadata::MetadataRecord;
 use crate::node::catalog::{Catalog, TRANSACTIONS_TOPIC, hosted};
 use crate::node::mailbox::message::{CoreMessage, core_task};
-use crate::shard::{PartitionHandover, QuiescedPartition};
 
 /// The pause before retrying a failed move that the metadata has already committed.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);

@@ -4,12 +4,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::base::{CoreId, PartitionKey};
-use crate::io::Runtime;
+use base::io::Runtime;
+use base::{CoreId, PartitionKey};
+use storage::shard::{Shard, WithdrawnReplica};
+
 use crate::node::context::CoreContext;
 use crate::node::quorum::client::QuorumClient;
 use crate::node::replicas::state::ReplicaManager;
-use crate::shard::{Shard, WithdrawnReplica};
 
 /// Moves partitions to other cores and removes reassigned replicas. The latest request for a partition replaces earlier
 /// ones.

@@ -4,14 +4,15 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::{Link, Network, Runtime};
+use base::{CoreId, Signal};
+use cluster::peer::{ConnectingBroker, InboundHandshake};
+
 use super::handshake::accept_handshake;
 use super::identity;
 use super::queues::{PeerRpc, PeerSetup};
-use crate::base::{CoreId, Signal};
-use crate::io::{Link, Network, Runtime};
 use crate::node::mailbox::message::CoreMessage;
 use crate::node::mailbox::registry::ComponentRegistry;
-use crate::peer::{ConnectingBroker, InboundHandshake};
 
 /// The time limit for the handshake on an accepted connection.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

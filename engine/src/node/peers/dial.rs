@@ -3,14 +3,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::{Address, Network, Runtime};
+use base::{CoreId, NodeId};
+use cluster::peer::{
+    DialTarget, HandshakeError, HandshakeRefusal, LocalBroker, OutboundHandshake, ProtocolVersions,
+};
+
 use super::handshake::{PeerConnectError, initiate_handshake};
 use super::identity::DuplicateRefusals;
 use super::queues::{PeerRpc, PeerSetup};
-use crate::base::{CoreId, NodeId};
-use crate::io::{Address, Network, Runtime};
-use crate::peer::{
-    DialTarget, HandshakeError, HandshakeRefusal, LocalBroker, OutboundHandshake, ProtocolVersions,
-};
 
 /// The time limit for connecting and completing the handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -7,13 +7,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::{Address, Network, Runtime};
+use base::{CoreId, NodeId};
+use cluster::peer::{DialTarget, OutboundHandshake};
+
 use super::dial::HANDSHAKE_TIMEOUT;
 use super::handshake::{PeerConnectError, initiate_handshake};
 use super::queues::{PeerRpc, PeerSetup};
-use crate::base::{CoreId, NodeId};
-use crate::io::{Address, Network, Runtime};
 use crate::node::mailbox::message::{CoreMessage, core_task};
-use crate::peer::{DialTarget, OutboundHandshake};
 
 /// How often a broker without any peer connection probes its bootstrap servers.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);

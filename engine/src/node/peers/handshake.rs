@@ -1,8 +1,8 @@
 //! Runs both sides of the inter-broker handshake over a new connection.
 
-use crate::base::{Instant, LogRateLimiter};
-use crate::io::{Address, Link, LinkError, Network};
-use crate::peer::{
+use base::io::{Address, Link, LinkError, Network};
+use base::{Instant, LogRateLimiter};
+use cluster::peer::{
     AcceptingBroker, ConnectingBroker, ForeignProtocol, HANDSHAKE_BYTES_MAX, HandshakeError,
     HandshakeOutcome, HandshakeRefusal, InboundHandshake, LocalBroker, OutboundHandshake, Secret,
     WINDOW_BYTES,

@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use base::io::{Address, Runtime};
+use cluster::peer::{ConnectingBroker, HandshakeRefusal};
+use metadata::Image;
+
 use super::queues::PeerRpc;
-use crate::io::{Address, Runtime};
-use crate::metadata::Image;
 use crate::node::process::Node;
-use crate::peer::{ConnectingBroker, HandshakeRefusal};
 
 /// After this many refusals as a duplicate, about 15 s, the other process is certainly alive. The connection of a
 /// crashed predecessor is closed within 2 s.

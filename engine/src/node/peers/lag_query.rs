@@ -8,9 +8,9 @@
 
 use std::ops::Range;
 
-use crate::base::{Offset, PartitionKey};
-use crate::metadata::bytes::{Malformed, Reader, put_list};
-use crate::replica::{put_key, take_key};
+use base::{Offset, PartitionKey};
+use cluster::replica::{put_key, take_key};
+use metadata::bytes::{Malformed, Reader, put_list};
 
 const RESULT_BYTES: usize = 8 + 16;
 const QUERY_BYTES: usize = 20 + 8 + 16;

@@ -1,10 +1,10 @@
 //! The encoding of log reports: a list of {topic uuid, i32 partition, i32 leader epoch, i32 epoch of the last record,
 //! i64 log end, i64 high watermark, u8 is writable}.
 
-use crate::base::{LeaderEpoch, PartitionKey};
-use crate::controller::LogReport;
-use crate::metadata::bytes::{Malformed, Reader, put_list};
-use crate::replica::{put_key, take_key, take_offset};
+use base::{LeaderEpoch, PartitionKey};
+use cluster::controller::LogReport;
+use cluster::replica::{put_key, take_key, take_offset};
+use metadata::bytes::{Malformed, Reader, put_list};
 
 const REPORT_BYTES: usize = 20 + 4 + 4 + 8 + 8 + 1;
 
@@ -40,8 +40,9 @@ pub(super) fn take_reports(mut r: Reader<'_>) -> Result<LogReports, Malformed> {
 
 #[cfg(test)]
 mod tests {
+    use base::Offset;
+
     use super::*;
-    use crate::base::Offset;
 
     #[test]
     fn reports_round_trip_and_truncated_ones_are_rejected() {

@@ -4,15 +4,14 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use base::NodeId;
 use bytes::Bytes;
+use cluster::peer::{OutboundMessage, Pieces};
+use cluster::quorum::CommittedMetadata;
+use metadata::bytes::put_list;
+use metadata::storage::encode_snapshot;
+use metadata::{Image, Position};
 use smallvec::SmallVec;
-
-use crate::base::NodeId;
-use crate::metadata::bytes::put_list;
-use crate::metadata::storage::encode_snapshot;
-use crate::metadata::{Image, Position};
-use crate::peer::{OutboundMessage, Pieces};
-use crate::quorum::CommittedMetadata;
 
 /// The [message kind](super::rpc_message) of a metadata fetch response.
 pub(super) const FETCH_METADATA_RESPONSE: u8 = 11;
@@ -97,8 +96,9 @@ impl SharedSnapshot {
 
 #[cfg(test)]
 mod tests {
+    use metadata::EncodedEntry;
+
     use super::*;
-    use crate::metadata::EncodedEntry;
     use crate::node::peers::rpc_message::RpcMessage;
 
     fn at(index: u64) -> Position {

@@ -4,8 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use base::Signal;
+
 use super::rpc_message::RpcMessage;
-use crate::base::Signal;
 
 /// The requests in flight, by request id.
 #[derive(Default)]

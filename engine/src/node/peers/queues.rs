@@ -4,18 +4,18 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
+use base::io::{Address, Runtime};
+use base::{CoreId, Instant, NodeId, Signal};
 use bytes::Bytes;
+use cluster::peer::{
+    ConnectingBroker, MalformedFrame, OutboundMessage, PartHeader, PeerSendError, ReceiveWindow, Secret,
+    SendWindow,
+};
 use uuid::Uuid;
 
 use super::pending::PendingRequests;
 use super::startup_status::StartupStatus;
-use crate::base::{CoreId, Instant, NodeId, Signal};
-use crate::io::{Address, Runtime};
 use crate::node::context::CoreContext;
-use crate::peer::{
-    ConnectingBroker, MalformedFrame, OutboundMessage, PartHeader, PeerSendError, ReceiveWindow, Secret,
-    SendWindow,
-};
 
 /// The inter-broker configuration, which is the same for all cores.
 #[derive(Clone, Debug)]

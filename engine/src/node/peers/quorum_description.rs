@@ -5,9 +5,9 @@
 //! | log ends | u64 term, u64 committed index · list of {i32 node, uuid directory, u64 end} voters · list of {i32 node, u64 end} observers |
 //! | contact | list of {i32 node, i64 last fetch, i64 last caught up} · list of i32 unavailable nodes |
 
-use crate::base::NodeId;
-use crate::metadata::ReplicaKey;
-use crate::metadata::bytes::{Malformed, Reader, put_list};
+use base::NodeId;
+use metadata::ReplicaKey;
+use metadata::bytes::{Malformed, Reader, put_list};
 
 const VOTER_BYTES: usize = 28;
 const OBSERVER_BYTES: usize = 12;

@@ -3,14 +3,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{CoreId, NodeId};
 use bytes::Bytes;
+use cluster::peer::ProtocolVersions;
 
 use super::pending::PendingRequest;
 use super::queues::{PeerCore, PeerRpc};
 use super::rpc_message::RpcMessage;
-use crate::base::{CoreId, NodeId};
-use crate::io::Runtime;
-use crate::peer::ProtocolVersions;
 
 /// How often a pending RPC checks whether its connection was replaced.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

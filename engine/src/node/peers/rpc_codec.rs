@@ -1,6 +1,18 @@
 //! Encodes and decodes inter-broker messages, in the [format](super::rpc_message) documented with their types.
 
+use base::io::Address;
+use base::{LeaderEpoch, NodeId};
 use bytes::Bytes;
+use cluster::quorum::{CommittedMetadata, RaftMessage};
+use cluster::replica::{
+    RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest, VerifyLogResponse,
+    put_key, take_key, take_offset,
+};
+use coordinator::txn::ProducerIdAndEpoch;
+use metadata::bytes::{Malformed, Reader, put_list, put_string};
+use metadata::security::AuditEvent;
+use metadata::{EncodedEntry, MetadataProgress, Position, encode_records};
+use storage::shard::Marker;
 use wire::ErrorCode;
 
 use super::lag_query::{put_lag_queries, put_lag_results, take_lag_queries, take_lag_results};
@@ -11,18 +23,6 @@ use super::rpc_message::{
     INITIAL_CAPACITY, ProposalResult, REPLICATE, RpcMessage, VerifyTxnRequest, VerifyTxnResponse,
 };
 use super::share_codec::{put_requests, put_results, take_dead_letters, take_requests, take_results};
-use crate::base::{LeaderEpoch, NodeId};
-use crate::io::Address;
-use crate::metadata::bytes::{Malformed, Reader, put_list, put_string};
-use crate::metadata::{EncodedEntry, MetadataProgress, Position, encode_records};
-use crate::quorum::{CommittedMetadata, RaftMessage};
-use crate::replica::{
-    RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest, VerifyLogResponse,
-    put_key, take_key, take_offset,
-};
-use crate::security::AuditEvent;
-use crate::shard::Marker;
-use crate::txn::ProducerIdAndEpoch;
 
 /// The smallest encoded entry: its position and length.
 const ENTRY_BYTES_MIN: usize = 20;
@@ -408,19 +408,18 @@ fn take_code(r: &mut Reader<'_>) -> Result<ErrorCode, Malformed> {
 
 #[cfg(test)]
 mod tests {
+    use base::record::{BatchBuilder, Codec};
+    use base::{Offset, PartitionKey, TopicId};
+    use coordinator::group::ShareStateError::{Fenced, Full, StaleLeaderEpoch, Unavailable, UnknownGroup};
+    use coordinator::group::ShareStateOperation::{Claim, Write};
+    use coordinator::group::{ShareStateRequest, StoredShareState};
+    use coordinator::share::ShareSnapshot;
+    use metadata::{MetadataRecord, ReplicaKey};
     use uuid::Uuid;
 
     use super::*;
-    use crate::base::{Offset, PartitionKey, TopicId};
-    use crate::group::ShareStateError::{Fenced, Full, StaleLeaderEpoch, Unavailable, UnknownGroup};
-    use crate::group::ShareStateOperation::{Claim, Write};
-    use crate::group::{ShareStateRequest, StoredShareState};
-    use crate::metadata::MetadataRecord;
-    use crate::metadata::ReplicaKey;
     use crate::node::peers::lag_query::{FirstUnread, LagQuery, LagResult};
     use crate::node::peers::quorum_description::{FetchTimes, QuorumContact};
-    use crate::record::{BatchBuilder, Codec};
-    use crate::share::ShareSnapshot;
 
     fn share_messages(key: PartitionKey) -> [RpcMessage; 4] {
         let (snapshot, leader_epoch) = (ShareSnapshot::starting_at(Offset(300)), LeaderEpoch(4));

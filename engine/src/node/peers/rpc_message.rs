@@ -37,24 +37,24 @@
 //!
 //! Proposal results: 1 committed, 2 stale, 3 not the leader, 4 in doubt, 5 refused.
 
+use base::io::Address;
+use base::{NodeId, PartitionKey};
 use bytes::Bytes;
+use cluster::controller::EpochAndLogEnd;
+use cluster::quorum::{CommittedMetadata, RaftMessage};
+use cluster::replica::{
+    RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest, VerifyLogResponse,
+};
+use coordinator::group::{ShareStateRequest, ShareStateResult};
+use coordinator::txn::ProducerIdAndEpoch;
+use metadata::security::AuditEvent;
+use metadata::{MetadataProgress, MetadataRecord, Position};
+use storage::shard::Marker;
 use wire::ErrorCode;
 
 use super::lag_query::{LagQuery, LagResult};
 use super::log_report::LogReports;
 use super::quorum_description::QuorumDescription;
-use crate::base::{NodeId, PartitionKey};
-use crate::controller::EpochAndLogEnd;
-use crate::group::{ShareStateRequest, ShareStateResult};
-use crate::io::Address;
-use crate::metadata::{MetadataProgress, MetadataRecord, Position};
-use crate::quorum::{CommittedMetadata, RaftMessage};
-use crate::replica::{
-    RepairRequest, RepairResponse, ReplicateRequest, ReplicateResponse, VerifyLogRequest, VerifyLogResponse,
-};
-use crate::security::AuditEvent;
-use crate::shard::Marker;
-use crate::txn::ProducerIdAndEpoch;
 
 /// The active controller's response to a proposal from another broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -7,16 +7,15 @@
 //! | result | u8: 0 success · 1 stored state: i32 leader epoch or −1, snapshot · 2 to 6: an error |
 //! | snapshot | u32 length, an encoded [`ShareSnapshot`] |
 
+use base::LeaderEpoch;
+use base::record::{BatchHeader, crc_matches};
 use bytes::Bytes;
-
-use crate::base::LeaderEpoch;
-use crate::group::{
+use cluster::replica::{put_key, take_key};
+use coordinator::group::{
     ShareStateError, ShareStateOperation, ShareStateRequest, ShareStateResult, StoredShareState,
 };
-use crate::metadata::bytes::{Malformed, Reader, put_list, put_string};
-use crate::record::{BatchHeader, crc_matches};
-use crate::replica::{put_key, take_key};
-use crate::share::ShareSnapshot;
+use coordinator::share::ShareSnapshot;
+use metadata::bytes::{Malformed, Reader, put_list, put_string};
 
 const REQUEST_BYTES_MIN: usize = 2 + 20 + 16 + 1;
 

@@ -6,9 +6,8 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use base::io::{Address, Runtime};
 use futures_util::future::select;
-
-use crate::io::{Address, Runtime};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 

@@ -10,11 +10,11 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
+use base::io::{Link, LinkError, Runtime};
 use bytes::Bytes;
+use cluster::peer::{MalformedFrame, PART_BYTES_MAX, PART_HEADER_BYTES, PeerFrame, encode_part_header};
 
 use super::queues::{Incoming, Outgoing, PeerRpc};
-use crate::io::{Link, LinkError, Runtime};
-use crate::peer::{MalformedFrame, PART_BYTES_MAX, PART_HEADER_BYTES, PeerFrame, encode_part_header};
 
 /// How often the connecting broker sends a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);

@@ -2,20 +2,21 @@
 
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::{Instant, Offset, PartitionKey};
+use storage::journal::Lane;
+use storage::shard::{AppendError, FRAMES_KEPT, FrameTimes, Ticket};
+
 use super::produce::{
     AckError, AckErrors, AckedFrame, Acks, ProduceAppends, ProduceCompletion, UnackedProduce,
 };
 use super::state::Purgatory;
-use crate::base::{Instant, Offset, PartitionKey};
-use crate::io::Runtime;
-use crate::journal::Lane;
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
 use crate::node::mailbox::message::CoreMessage;
 use crate::node::measure::counters::CloseReason;
 use crate::node::measure::stages::Stage;
-use crate::shard::{AppendError, FRAMES_KEPT, FrameTimes, Ticket};
 
 /// The number of produce requests completed between checks of the executor's time budget.
 const BURST: usize = 64;

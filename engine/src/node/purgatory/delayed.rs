@@ -8,11 +8,11 @@
 
 use std::collections::VecDeque;
 
+use base::{Bug, CoreId, Instant, LeaderEpoch, Offset, PartitionKey, planted};
 use rustc_hash::FxHashMap;
 use slab::Slab;
 
 use super::produce::{AckError, AckErrors, AppendedPartition};
-use crate::base::{Bug, CoreId, Instant, LeaderEpoch, Offset, PartitionKey, planted};
 
 /// Identifies a delayed fetch by the core that serves it and a sequence number on that core.
 pub(crate) type FetchId = (CoreId, u64);
@@ -303,10 +303,10 @@ impl<P> WatchLists<P> {
 
 #[cfg(test)]
 mod tests {
+    use base::TopicId;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::base::TopicId;
 
     fn key(index: i32) -> PartitionKey {
         PartitionKey { topic: TopicId::ZERO, index }

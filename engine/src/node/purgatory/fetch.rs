@@ -6,15 +6,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{CoreId, PartitionKey};
 use smallvec::SmallVec;
+use storage::shard::LogBounds;
 
 use super::delayed::FetchId;
 use super::state::{FetchWaker, Purgatory};
-use crate::base::{CoreId, PartitionKey};
-use crate::io::Runtime;
 use crate::node::limits::WATCHED_PARTITIONS_MAX;
 use crate::node::mailbox::message::{CoreMessage, core_task};
-use crate::shard::LogBounds;
 
 /// The registration of a waiting fetch. Dropping it unregisters the fetch from all cores.
 pub(crate) struct DelayedFetch<R: Runtime> {

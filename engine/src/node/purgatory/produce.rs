@@ -3,15 +3,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Bug, CoreId, Instant, LeaderEpoch, Offset, PartitionKey, planted};
 use smallvec::SmallVec;
+use storage::shard::{AppendError, Appended, FrameTimes, Ticket};
 use wire::ErrorCode;
 
-use crate::base::{Bug, CoreId, Instant, LeaderEpoch, Offset, PartitionKey, planted};
-use crate::io::Runtime;
 use crate::node::connection::outbox::{Outbox, ResponseSlot};
 use crate::node::connection::piece::RecordBytes;
 use crate::node::connection::reply::Reply;
-use crate::shard::{AppendError, Appended, FrameTimes, Ticket};
 
 /// The condition for acknowledging a produce request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

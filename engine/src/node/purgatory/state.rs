@@ -3,18 +3,18 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::{CoreId, Signal};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
+use storage::shard::{Shard, Ticket};
 
 use super::delayed::WatchLists;
 use super::produce::{AckedFrame, UnackedProduce};
-use crate::base::{CoreId, Signal};
-use crate::io::Runtime;
 use crate::node::connection::outbox::Outbox;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::context::CoreContext;
 use crate::node::sync::ticket_queue::TicketQueue;
-use crate::shard::{Shard, Ticket};
 
 /// One core's delayed produce and fetch requests.
 pub struct Purgatory<R: Runtime> {

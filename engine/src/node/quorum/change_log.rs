@@ -1,7 +1,7 @@
 //! Logs each leader or ISR change with its cause, on the broker that decided it.
 
-use crate::base::NodeId;
-use crate::metadata::{Image, MetadataRecord};
+use base::NodeId;
+use metadata::{Image, MetadataRecord};
 
 /// The most partitions logged per metadata change; the rest are only counted. Logging delays the next change on core 0.
 const LINES_MAX: usize = 1000;

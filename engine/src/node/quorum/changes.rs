@@ -7,16 +7,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use cluster::controller::{assign_directories, prune_elr, required_upgrade};
+use cluster::peer::ProtocolVersions;
+use metadata::MetadataRecord;
+
 use super::change_log;
 use super::change_log::ChangeCause;
 use super::error::ControlError;
 use super::propose::ProposalError;
 use super::state::MetadataQuorum;
-use crate::controller::{assign_directories, prune_elr, required_upgrade};
-use crate::io::Runtime;
-use crate::metadata::MetadataRecord;
 use crate::node::catalog::Catalog;
-use crate::peer::ProtocolVersions;
 
 /// The pause between attempts while the quorum elects a leader.
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);

@@ -2,16 +2,17 @@
 
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::{CoreId, NodeId};
+use cluster::controller::{BootstrapUsers, IsrChange, ProducerIds, allocate_producer_ids, isr_records};
+use metadata::MetadataRecord;
+
 use super::change_log::ChangeCause;
 use super::changes::ChangeGuarantee;
 use super::error::ControlError;
 use super::isr_batches::IsrBatcher;
 use super::requested_change::ChangeTimeout;
 use super::state::MetadataQuorum;
-use crate::base::{CoreId, NodeId};
-use crate::controller::{BootstrapUsers, IsrChange, ProducerIds, allocate_producer_ids, isr_records};
-use crate::io::Runtime;
-use crate::metadata::MetadataRecord;
 use crate::node::catalog::Catalog;
 use crate::node::context::CoreContext;
 

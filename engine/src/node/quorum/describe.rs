@@ -3,15 +3,16 @@
 
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{CoreId, Instant, NodeId, VoterId};
+use cluster::peer::ProtocolVersions;
+use cluster::quorum::RaftRole;
+use metadata::{ReplicaKey, VoterSet};
+
 use super::replica_progress::ReplicaProgress;
 use super::state::MetadataQuorum;
-use crate::base::{CoreId, Instant, NodeId, VoterId};
-use crate::io::Runtime;
-use crate::metadata::{ReplicaKey, VoterSet};
 use crate::node::peers::quorum_description::{FetchTimes, QuorumContact, QuorumDescription};
 use crate::node::peers::rpc_message::RpcMessage;
-use crate::peer::ProtocolVersions;
-use crate::quorum::RaftRole;
 
 /// A controller that has not responded by then is down, or too old to support the request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! The errors of metadata changes.
 
-use crate::base::NodeId;
-use crate::metadata::AppendError;
+use base::NodeId;
+use metadata::AppendError;
 
 /// The reason that a metadata change failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use base::NodeId;
+use base::io::Runtime;
+use metadata::{Image, VoterSet};
+
 use super::state::MetadataQuorum;
-use crate::base::NodeId;
-use crate::io::Runtime;
-use crate::metadata::{Image, VoterSet};
 use crate::node::peers::quorum_description::QuorumDescription;
 
 /// How long a check waits for the voters to respond, and for this broker to apply the committed metadata.

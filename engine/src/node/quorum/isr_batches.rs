@@ -7,9 +7,10 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use base::{PartitionKey, Signal};
+use cluster::controller::IsrChange;
+
 use super::error::ControlError;
-use crate::base::{PartitionKey, Signal};
-use crate::controller::IsrChange;
 use crate::node::sync::local_lock::LocalLock;
 
 /// Requests are combined up to this many changes, which keeps the metadata log entry small.

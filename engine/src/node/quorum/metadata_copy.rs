@@ -14,13 +14,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::{Address, BLOCK, Link, Runtime};
+use cluster::peer::{ConnectingBroker, PART_BYTES_MAX};
+use cluster::quorum::QuorumMember;
+use metadata::bytes::{Reader, put_string};
+use metadata::storage::{decode_snapshot, encode_snapshot};
+use metadata::{Ballot, Image, ReplicaKey, SNAPSHOT_BYTES_MAX, decode_ballot, encode_ballot};
+
 use super::state::MetadataQuorum;
-use crate::io::{Address, BLOCK, Link, Runtime};
-use crate::metadata::bytes::{Reader, put_string};
-use crate::metadata::storage::{decode_snapshot, encode_snapshot};
-use crate::metadata::{Ballot, Image, ReplicaKey, SNAPSHOT_BYTES_MAX, decode_ballot, encode_ballot};
-use crate::peer::{ConnectingBroker, PART_BYTES_MAX};
-use crate::quorum::QuorumMember;
 
 const REQUEST: u8 = 28;
 const REDIRECT: u8 = 29;

@@ -8,17 +8,18 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{CoreId, NodeId};
+use cluster::quorum::{CommittedMetadata, ELECTION_TIMEOUT_MAX, MetadataCatchUpError, QuorumMember};
+use metadata::Position;
+use metadata::storage::decode_snapshot;
+
 use super::reconnects::Reconnects;
 use super::replica_progress::ReplicaProgress;
 use super::state::{FetchedMetadata, MetadataQuorum};
-use crate::base::{CoreId, NodeId};
-use crate::io::Runtime;
-use crate::metadata::Position;
-use crate::metadata::storage::decode_snapshot;
 use crate::node::peers::metadata_response::EncodedMetadataResponse;
 use crate::node::peers::pending::PendingRequest;
 use crate::node::peers::rpc_message::RpcMessage;
-use crate::quorum::{CommittedMetadata, ELECTION_TIMEOUT_MAX, MetadataCatchUpError, QuorumMember};
 
 /// How long a fetch waits for new metadata before it gets an empty response.
 const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);

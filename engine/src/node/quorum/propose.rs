@@ -8,13 +8,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Bug, CoreId, Instant, NodeId, planted};
+use cluster::quorum::{ProposalOutcome, VoterError};
+use metadata::{AppendError, MetadataRecord, Position};
+
 use super::error::ControlError;
 use super::state::MetadataQuorum;
-use crate::base::{Bug, CoreId, Instant, NodeId, planted};
-use crate::io::Runtime;
-use crate::metadata::{AppendError, MetadataRecord, Position};
 use crate::node::peers::rpc_message::{ProposalResult, RpcMessage};
-use crate::quorum::{ProposalOutcome, VoterError};
 
 /// How long a proposal waits for its commit or response. A controller election takes one or two seconds.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 use std::rc::{Rc, Weak};
 
-use crate::metadata::Image;
+use metadata::Image;
 
 /// Receives committed metadata images.
 pub(in crate::node) trait MetadataListener {

@@ -5,16 +5,16 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
-use super::state::MetadataQuorum;
-use crate::base::{CoreId, NodeId};
-use crate::io::Runtime;
-use crate::metadata::Image;
-use crate::node::peers::rpc_message::RpcMessage;
-use crate::quorum::{
+use base::io::Runtime;
+use base::{CoreId, NodeId};
+use cluster::quorum::{
     QuorumMember, RaftMessage, RaftMessageBody, RaftMessageError, RestartedVoter, Voter, VoterError,
 };
+use futures_util::future::join_all;
+use metadata::Image;
+
+use super::state::MetadataQuorum;
+use crate::node::peers::rpc_message::RpcMessage;
 
 /// The Raft tick interval.
 const TICK: Duration = Duration::from_millis(50);

@@ -4,8 +4,8 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
-use crate::base::{NodeId, Signal};
-use crate::quorum::RaftMessage;
+use base::{NodeId, Signal};
+use cluster::quorum::RaftMessage;
 
 /// The queue size at which backpressure starts. Each broker can have as many bytes again in flight.
 const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;

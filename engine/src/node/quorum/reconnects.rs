@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::NodeId;
+use base::NodeId;
 
 /// Requests per connection. The response needs the reverse connection, which may take a second longer to open.
 const ATTEMPTS_MAX: u8 = 4;

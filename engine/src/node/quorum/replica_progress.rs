@@ -1,6 +1,6 @@
 //! When a voter or observer last reported its log end, and when it last had all committed metadata (KIP-836).
 
-use crate::base::Instant;
+use base::Instant;
 
 /// The last report of a voter or observer: a Raft response or a metadata fetch.
 #[derive(Clone, Copy, Debug)]

@@ -8,13 +8,14 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Instant, Signal};
+use metadata::{MetadataRecord, Position};
+
 use super::change_log::ChangeCause;
 use super::changes::normalize;
 use super::error::ControlError;
 use super::state::MetadataQuorum;
-use crate::base::{Instant, Signal};
-use crate::io::Runtime;
-use crate::metadata::{MetadataRecord, Position};
 use crate::node::catalog::Catalog;
 
 /// The pause between attempts, in which other changes get their turn.

@@ -7,16 +7,16 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use base::NodeId;
+use base::io::Runtime;
+use cluster::quorum::{CommittedMetadata, QuorumMember};
 use futures_util::future::join_all;
+use metadata::storage::decode_snapshot;
+use metadata::{Image, Position};
 
 use super::observe::RETRY_BACKOFF;
 use super::state::MetadataQuorum;
-use crate::base::NodeId;
-use crate::io::Runtime;
-use crate::metadata::storage::decode_snapshot;
-use crate::metadata::{Image, Position};
 use crate::node::peers::rpc_message::RpcMessage;
-use crate::quorum::{CommittedMetadata, QuorumMember};
 
 /// How long a sole voter waits for registered brokers that are starting at the same time.
 pub(in crate::node) const PEER_WAIT: std::time::Duration = std::time::Duration::from_secs(3);

@@ -13,13 +13,14 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{CoreId, NodeId};
+use cluster::controller::is_quorum_recovery;
+use cluster::peer::ProtocolVersions;
+use metadata::{MetadataProgress, Position};
+
 use super::state::MetadataQuorum;
-use crate::base::{CoreId, NodeId};
-use crate::controller::is_quorum_recovery;
-use crate::io::Runtime;
-use crate::metadata::{MetadataProgress, Position};
 use crate::node::peers::rpc_message::RpcMessage;
-use crate::peer::ProtocolVersions;
 
 /// The pause after each write of `meta/progress`, so that a burst of metadata changes costs few flushes.
 const FLUSH_PAUSE: Duration = Duration::from_millis(250);

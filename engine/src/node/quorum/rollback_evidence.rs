@@ -3,11 +3,11 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
+use base::Signal;
+use base::io::{Disk, DiskError};
+use metadata::{MetadataProgress, ProgressFile, StartHistory};
 use uuid::Uuid;
 
-use crate::base::Signal;
-use crate::io::{Disk, DiskError};
-use crate::metadata::{MetadataProgress, ProgressFile, StartHistory};
 use crate::node::sync::local_lock::LocalLock;
 
 /// The metadata progress reported by peers, and the rollbacks that it has revealed. It lives on core 0.

@@ -4,23 +4,23 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use base::io::{Disk, Runtime};
+use base::{Instant, NodeId, Signal, VoterId};
+use cluster::quorum::{
+    CommittedMetadata, ElectionGate, ProposalOutcome, QuorumMember, QuorumStatus, RaftMessage, Voter,
+};
+use metadata::{Image, Position, ReplicaKey};
 use uuid::Uuid;
 
 use super::publisher::MetadataPublisher;
 use super::raft_inbox::RaftInbox;
 use super::replica_progress::ReplicaProgress;
 use super::rollback_evidence::RollbackEvidence;
-use crate::base::{Instant, NodeId, Signal, VoterId};
-use crate::io::{Disk, Runtime};
-use crate::metadata::{Image, Position, ReplicaKey};
 use crate::node::context::CoreContext;
 use crate::node::peers::metadata_response::SharedSnapshot;
 use crate::node::peers::queues::PeerRpc;
 use crate::node::process::Node;
 use crate::node::sync::local_lock::LocalLock;
-use crate::quorum::{
-    CommittedMetadata, ElectionGate, ProposalOutcome, QuorumMember, QuorumStatus, RaftMessage, Voter,
-};
 
 /// The response to a fetch of committed metadata.
 #[derive(Clone, PartialEq, Debug)]

@@ -3,11 +3,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::NodeId;
+use base::io::Runtime;
+use cluster::quorum::VoterChangeError;
+use metadata::ReplicaKey;
+
 use super::state::MetadataQuorum;
-use crate::base::NodeId;
-use crate::io::Runtime;
-use crate::metadata::ReplicaKey;
-use crate::quorum::VoterChangeError;
 
 /// How often to check whether a voter has been removed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -3,17 +3,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::record::BatchHeader;
+use base::{NodeId, PartitionKey};
 use bytes::Bytes;
+use cluster::replica::{RepairRequest, RepairResponse};
+use storage::log::CorruptRange;
+use storage::shard::RepairError;
 
 use super::state::ReplicaRepair;
-use crate::base::{NodeId, PartitionKey};
-use crate::io::Runtime;
-use crate::log::CorruptRange;
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
-use crate::record::BatchHeader;
-use crate::replica::{RepairRequest, RepairResponse};
-use crate::shard::RepairError;
 
 /// How often a core requests its corrupt ranges from other replicas.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(2);

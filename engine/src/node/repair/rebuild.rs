@@ -13,21 +13,22 @@
 
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
+use cluster::controller::{ReplicaRebuild, may_truncate_acknowledged};
+use cluster::peer::ProtocolVersions;
+use cluster::replica::{
+    Continuity, LogCondition, ReplicatePartition, ReplicateResult, VerifyLogRequest, VerifyLogResponse,
+};
+use metadata::MetadataRecord;
+use storage::log::set_aside::{SetAsideManifest, SetAsideReason};
+use storage::shard::{FetchError, ReplicaOffsets};
+
 use super::state::ReplicaRepair;
-use crate::base::{LeaderEpoch, NodeId, Offset, PartitionKey};
-use crate::controller::{ReplicaRebuild, may_truncate_acknowledged};
-use crate::io::Runtime;
-use crate::log::set_aside::{SetAsideManifest, SetAsideReason};
-use crate::metadata::MetadataRecord;
 use crate::node::catalog::Catalog;
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
 use crate::node::quorum::change_log::ChangeCause;
-use crate::peer::ProtocolVersions;
-use crate::replica::{
-    Continuity, LogCondition, ReplicatePartition, ReplicateResult, VerifyLogRequest, VerifyLogResponse,
-};
-use crate::shard::{FetchError, ReplicaOffsets};
 
 /// Why a replica is rebuilt.
 #[derive(Clone, Copy)]

@@ -3,14 +3,15 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use crate::base::{LeaderEpoch, PartitionKey};
-use crate::io::Runtime;
+use base::io::Runtime;
+use base::{LeaderEpoch, PartitionKey};
+use cluster::replica::RepairTracker;
+use storage::shard::Shard;
+
 use crate::node::context::CoreContext;
 use crate::node::peers::queues::PeerRpc;
 use crate::node::quorum::client::QuorumClient;
 use crate::node::sync::local_lock::LocalLock;
-use crate::replica::RepairTracker;
-use crate::shard::Shard;
 
 /// Repairs or rebuilds this core's corrupt and stale replicas, and serves such requests from other brokers.
 pub(in crate::node) struct ReplicaRepair<R: Runtime> {

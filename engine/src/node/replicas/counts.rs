@@ -1,7 +1,7 @@
 //! Partition counts of one core for metrics and admin pages: hosted, led, under-replicated and offline.
 
-use crate::base::NodeId;
-use crate::metadata::Partition;
+use base::NodeId;
+use metadata::Partition;
 
 /// Partition counts of one core, according to this broker's metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -65,8 +65,9 @@ impl PartitionCounts {
 
 #[cfg(test)]
 mod tests {
+    use base::{CoreId, LeaderEpoch};
+
     use super::*;
-    use crate::base::{CoreId, LeaderEpoch};
 
     fn partition(replicas: &[i32], isr: &[i32], leader: Option<i32>) -> Partition {
         let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect();

@@ -5,14 +5,15 @@
 
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::{LeaderEpoch, PartitionKey};
+use cluster::controller::{accept_loss_record, resign_record};
+use cluster::replica::MissingRecords;
+use metadata::MetadataRecord;
+
 use super::state::ReplicaManager;
-use crate::base::{LeaderEpoch, PartitionKey};
-use crate::controller::{accept_loss_record, resign_record};
-use crate::io::Runtime;
-use crate::metadata::MetadataRecord;
 use crate::node::catalog::Catalog;
 use crate::node::quorum::change_log::ChangeCause;
-use crate::replica::MissingRecords;
 
 /// A partition, the epoch under which this broker leads it, and what a follower reported.
 pub(super) type ShortLog = (PartitionKey, LeaderEpoch, MissingRecords);

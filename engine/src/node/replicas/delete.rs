@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
+use cluster::controller::deletion_record;
+use storage::shard::{DeleteRecords, DeleteRecordsError};
+
 use super::state::ReplicaManager;
-use crate::base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
-use crate::controller::deletion_record;
-use crate::io::Runtime;
 use crate::node::catalog::Catalog;
 use crate::node::quorum::requested_change::ChangeTimeout;
-use crate::shard::{DeleteRecords, DeleteRecordsError};
 
 /// How often a deletion checks the progress of the followers.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

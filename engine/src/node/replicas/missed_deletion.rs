@@ -3,11 +3,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::PartitionKey;
+use base::io::Runtime;
+use metadata::Partition;
+use storage::partition::Role;
+
 use super::state::ReplicaManager;
-use crate::base::PartitionKey;
-use crate::io::Runtime;
-use crate::metadata::Partition;
-use crate::partition::Role;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 

@@ -2,14 +2,15 @@
 
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::record::BatchHeader;
+use base::{CoreId, Instant, Now, PartitionKey, Verification};
+use storage::log::producers::ProducerError;
+use storage::shard::{AppendError, Appended};
+
 use super::state::ReplicaManager;
-use crate::base::{CoreId, Instant, Now, PartitionKey, Verification};
-use crate::io::Runtime;
-use crate::log::producers::ProducerError;
 use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
 use crate::node::purgatory::produce::{AckError, AckErrors, Acks, ProduceAppends, ProduceCompletion};
-use crate::record::BatchHeader;
-use crate::shard::{AppendError, Appended};
 
 impl<R: Runtime> ReplicaManager<R> {
     /// Appends a producer's batch. The first batch of a transaction in a partition requires a `verification`.

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Bug, LeaderEpoch, PartitionKey, TopicId, planted};
+use cluster::controller::IsrChange;
+use cluster::replica::LeaderState;
+use metadata::{Image, Partition};
+use storage::partition::Role;
+
 use super::state::ReplicaManager;
-use crate::base::{Bug, LeaderEpoch, PartitionKey, TopicId, planted};
-use crate::controller::IsrChange;
-use crate::io::Runtime;
-use crate::metadata::{Image, Partition};
 use crate::node::catalog::TopicEntry;
 use crate::node::purgatory::produce::AckError;
-use crate::partition::Role;
-use crate::replica::LeaderState;
 
 /// How often a leader checks the progress of its followers.
 const TICK_INTERVAL: Duration = Duration::from_millis(50);

@@ -9,12 +9,13 @@
 //! new leader has closed or timed out, and on a new connection the new leader refuses replication. A leader that was
 //! not replaced is uncertain only until that follower responds or leaves the ISR.
 
+use base::io::Runtime;
+use base::{LeaderEpoch, PartitionKey};
+use storage::log::EpochEnd;
+use storage::log::producers::ProducerError;
+use storage::shard::{AppendError, DeleteRecordsError, FetchError, PeekPosition, PeekResult};
+
 use super::state::ReplicaManager;
-use crate::base::{LeaderEpoch, PartitionKey};
-use crate::io::Runtime;
-use crate::log::EpochEnd;
-use crate::log::producers::ProducerError;
-use crate::shard::{AppendError, DeleteRecordsError, FetchError, PeekPosition, PeekResult};
 
 impl<R: Runtime> ReplicaManager<R> {
     pub(in crate::node) fn may_be_stale_leader(&self, key: PartitionKey) -> bool {

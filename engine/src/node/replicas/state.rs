@@ -5,19 +5,19 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Instant, NodeId, Offset, PartitionKey, Signal};
+use cluster::replica::{LeaderState, LentBuffers, ReplicatedBytes};
+use metadata::Position;
 use rustc_hash::{FxHashMap, FxHashSet};
+use storage::shard::Shard;
 
 use super::counts::PartitionCounts;
-use crate::base::{Instant, NodeId, Offset, PartitionKey, Signal};
-use crate::io::Runtime;
-use crate::metadata::Position;
 use crate::node::context::CoreContext;
 use crate::node::mailbox::message::CrossCoreAppend;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::purgatory::state::Purgatory;
 use crate::node::quorum::client::QuorumClient;
-use crate::replica::{LeaderState, LentBuffers, ReplicatedBytes};
-use crate::shard::Shard;
 
 /// How often quiesced partitions are checked too. Retention may have advanced a log start offset, or a broker's disk
 /// may have become slow, and neither event wakes a partition.

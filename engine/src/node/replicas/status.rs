@@ -2,11 +2,12 @@
 
 use std::rc::Rc;
 
+use base::PartitionKey;
+use base::io::Runtime;
+use cluster::controller::LogReport;
+
 use super::counts::PartitionCounts;
 use super::state::ReplicaManager;
-use crate::base::PartitionKey;
-use crate::controller::LogReport;
-use crate::io::Runtime;
 use crate::node::catalog::{Catalog, TopicEntry};
 
 impl<R: Runtime> ReplicaManager<R> {

@@ -3,19 +3,19 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::{Disk, Runtime, Slice};
+use base::{LeaderEpoch, PartitionKey, Tombstones};
+use cluster::peer::{OutboundMessage, PART_BYTES_MAX, PeerSendError, ProtocolVersions};
+use cluster::replica::{
+    ENTRY_HEADER_BYTES_MAX, LeaderState, ReplicateMode, ReplicatePartition, ReplicatePlan,
+    ReplicateRequestBuilder, ReplicateResponse, ReplicateResult,
+};
 use smallvec::SmallVec;
+use storage::shard::FetchError;
 
 use super::state::{IN_FLIGHT_BYTES_MAX, PartitionQueue, ReplicaManager, ReplicationStream};
-use crate::base::{LeaderEpoch, PartitionKey};
-use crate::io::{Disk, Runtime, Slice};
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::RpcMessage;
-use crate::peer::{OutboundMessage, PART_BYTES_MAX, PeerSendError, ProtocolVersions};
-use crate::replica::{
-    ENTRY_HEADER_BYTES_MAX, LeaderState, ReplicateMode, ReplicatePartition, ReplicatePlan,
-    ReplicateRequestBuilder, ReplicateResponse, ReplicateResult, Tombstones,
-};
-use crate::shard::FetchError;
 
 /// How often a waiting stream checks whether its connection was replaced.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -13,10 +13,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{CoreId, NodeId, PartitionKey};
+use metadata::{ConfigResource, Image};
+
 use super::state::{ReplicaManager, ThrottleSide};
-use crate::base::{CoreId, NodeId, PartitionKey};
-use crate::io::Runtime;
-use crate::metadata::{ConfigResource, Image};
 
 /// The burst allowed before throttling. It matches the interval at which the leader polls its followers.
 const BURST: Duration = Duration::from_millis(50);

@@ -5,29 +5,47 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::metadata::security::{ClientIdentity, Login, Quota};
+use base::CoreId;
+use base::io::Runtime;
 use wire::{ApiKey, DecodeError, Reader, RequestHeader};
 
-use super::affinity::ConnectionAffinity;
-use super::call::{ApiCall, ConnectionState, RequestError};
-use super::{
-    add_offsets_to_txn, add_partitions_to_txn, add_raft_voter, alter_client_quotas, alter_configs,
-    alter_partition_reassignments, alter_replica_log_dirs, alter_share_group_offsets,
-    alter_user_scram_credentials, api_versions, auth_gate, consumer_group_describe, consumer_group_heartbeat,
-    create_acls, create_delegation_token, create_partitions, create_topics, delete_acls, delete_groups,
-    delete_records, delete_share_group_offsets, delete_topics, describe_acls, describe_client_quotas,
-    describe_cluster, describe_configs, describe_delegation_token, describe_groups, describe_log_dirs,
-    describe_producers, describe_quorum, describe_share_group_offsets, describe_topic_partitions,
-    describe_transactions, describe_user_scram_credentials, elect_leaders, end_txn, expire_delegation_token,
-    fetch, find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group, leave_group,
-    list_config_resources, list_groups, list_offsets, list_partition_reassignments, list_transactions,
-    metadata, offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch, produce,
-    produce_oversized, remove_raft_voter, renew_delegation_token, sasl_authenticate, sasl_handshake, served,
-    share_acknowledge, share_fetch, share_group_describe, share_group_heartbeat, streams_group_describe,
-    streams_group_heartbeat, sync_group, telemetry, throttle, txn_offset_commit, unregister_broker,
-    unregister_controller, update_features, write_txn_markers,
+use super::clients::{api_versions, sasl_authenticate, sasl_handshake, telemetry};
+use super::cluster_admin::{
+    add_raft_voter, alter_partition_reassignments, alter_replica_log_dirs, describe_cluster,
+    describe_log_dirs, describe_quorum, elect_leaders, list_partition_reassignments, remove_raft_voter,
+    unregister_broker, unregister_controller, update_features,
 };
-use crate::base::CoreId;
-use crate::io::Runtime;
+use super::common::call::{ApiCall, ConnectionState, RequestError};
+use super::common::{auth_gate, throttle};
+use super::configs::{
+    alter_client_quotas, alter_configs, describe_client_quotas, describe_configs, incremental_alter_configs,
+    list_config_resources,
+};
+use super::groups::{
+    consumer_group_describe, consumer_group_heartbeat, delete_groups, describe_groups, find_coordinator,
+    heartbeat, join_group, leave_group, list_groups, offset_commit, offset_delete, offset_fetch,
+    streams_group_describe, streams_group_heartbeat, sync_group,
+};
+use super::records::affinity::ConnectionAffinity;
+use super::records::{
+    delete_records, fetch, list_offsets, offset_for_leader_epoch, produce, produce_oversized,
+};
+use super::security::{
+    alter_user_scram_credentials, create_acls, create_delegation_token, delete_acls, describe_acls,
+    describe_delegation_token, describe_user_scram_credentials, expire_delegation_token,
+    renew_delegation_token,
+};
+use super::served;
+use super::share_groups::{
+    alter_share_group_offsets, delete_share_group_offsets, describe_share_group_offsets, share_acknowledge,
+    share_fetch, share_group_describe, share_group_heartbeat,
+};
+use super::topics::{create_partitions, create_topics, delete_topics, describe_topic_partitions, metadata};
+use super::transactions::{
+    add_offsets_to_txn, add_partitions_to_txn, describe_producers, describe_transactions, end_txn,
+    init_producer_id, list_transactions, txn_offset_commit, write_txn_markers,
+};
 use crate::node::connection::client::{
     AuthenticatedClient, Client, FrameOutcome, MigratingConnection, Service,
 };
@@ -39,7 +57,6 @@ use crate::node::fetch::plan::FetchScratch;
 use crate::node::limits::SMALL_REQUEST_BYTES_MAX;
 use crate::node::mailbox::message::{CoreMessage, core_task};
 use crate::node::measure::counters::CloseReason;
-use crate::security::{ClientIdentity, Login, Quota};
 use crate::telemetry::ClientSoftware;
 
 /// Serves the connections of one core.

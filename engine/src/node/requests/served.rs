@@ -3,10 +3,9 @@
 //! `wire::ApiKey` defines the keys and version ranges. As in Kafka, an unsupported key or version closes the
 //! connection, except that ApiVersions gets a response at any version.
 
+use cluster::controller::has_share_groups;
+use metadata::Image;
 use wire::ApiKey;
-
-use crate::controller::has_share_groups;
-use crate::metadata::Image;
 
 /// Returns whether requests with this key are handled. Some write records or send inter-broker messages that
 /// an older broker cannot read, so they are unavailable until a rolling upgrade has finished.
@@ -44,10 +43,11 @@ pub(super) fn fixed_features(image: &Image) -> &'static [(&'static str, i16)] {
 
 #[cfg(test)]
 mod tests {
+    use base::NodeId;
+    use cluster::controller::upgrade_record;
+    use metadata::{Broker, Endpoint, MetadataRecord, SHARE_GROUPS_LEVEL};
+
     use super::*;
-    use crate::base::NodeId;
-    use crate::controller::upgrade_record;
-    use crate::metadata::{Broker, Endpoint, MetadataRecord, SHARE_GROUPS_LEVEL};
 
     fn omitted_keys(image: &Image) -> Vec<i16> {
         let advertised = advertised_keys(image);

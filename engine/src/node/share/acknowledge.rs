@@ -3,17 +3,17 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use base::io::Runtime;
+use base::{CoreId, PartitionKey};
+use coordinator::share::{AcknowledgeError, AcknowledgeType, Acknowledgement, LockOwner};
 use wire::ErrorCode;
 
 use super::fetch::by_core;
 use super::partition::LoadedPartition;
 use super::state::ShareLeader;
-use crate::base::{CoreId, PartitionKey};
-use crate::io::Runtime;
 use crate::node::errors::ApiError;
 use crate::node::limits::SHARE_STATE_TIMEOUT;
 use crate::node::share_sessions::ShareSession;
-use crate::share::{AcknowledgeError, AcknowledgeType, Acknowledgement, LockOwner};
 
 /// A request's acknowledgements for one partition.
 pub(crate) type PartitionAcks = (PartitionKey, Vec<Acknowledgement>);

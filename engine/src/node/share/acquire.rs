@@ -1,19 +1,19 @@
 //! Reads and locks records on the core that leads their partitions.
 
+use base::io::{Chunk, Runtime, Slice};
+use base::{Offset, PartitionKey};
+use coordinator::share::{AcquireRequest, AcquiredRange, LockOwner};
+use metadata::config::ShareGroupConfig;
+use storage::shard::{FetchError, FetchedBatches, Isolation};
 use wire::ErrorCode;
 
 use super::batches;
 use super::partition::LoadedPartition;
 use super::state::{ShareLeader, isolation};
-use crate::base::{Offset, PartitionKey};
-use crate::config::ShareGroupConfig;
-use crate::io::{Chunk, Runtime, Slice};
 use crate::node::errors;
 use crate::node::fetch::selective::{BatchSource, SelectedRecords};
 use crate::node::fetch::types::PartitionReadRequest;
 use crate::node::share_sessions::ShareSession;
-use crate::shard::{FetchError, FetchedBatches, Isolation};
-use crate::share::{AcquireRequest, AcquiredRange, LockOwner};
 
 /// How many reads of a partition may find only aborted or removed records before the next partition has its turn.
 /// Each covers twice as many offsets as the previous one.

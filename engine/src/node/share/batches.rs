@@ -2,12 +2,12 @@
 
 use std::ops::{Deref, Range};
 
-use crate::base::{Bug, Offset, planted};
-use crate::io::Slice;
-use crate::log::index::AbortedTxn;
-use crate::log::scan::{CorruptBatch, HeaderScanner, Step};
-use crate::record::BatchHeader;
-use crate::share::{AcquiredRange, LogBatch};
+use base::io::Slice;
+use base::record::BatchHeader;
+use base::{Bug, Offset, planted};
+use coordinator::share::{AcquiredRange, LogBatch};
+use storage::log::index::AbortedTxn;
+use storage::log::scan::{CorruptBatch, HeaderScanner, Step};
 
 /// A batch and its position within a read.
 pub(super) struct ReadBatch {

@@ -7,14 +7,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{CoreId, PartitionKey};
 use wire::ErrorCode;
 
 use super::acquire::{AcquireBudget, PartitionResults};
 use super::poll::Availability;
 use super::state::ShareLeader;
 use super::waiters::Waiter;
-use crate::base::{CoreId, PartitionKey};
-use crate::io::Runtime;
 use crate::node::connection::leases::LeaseGuard;
 use crate::node::connection::piece::RecordBytes;
 use crate::node::fetch::selective::SelectedRecords;

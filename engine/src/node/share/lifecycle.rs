@@ -5,22 +5,22 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{LeaderEpoch, Offset, PartitionKey};
+use coordinator::group::{
+    ShareStateError, ShareStateOperation, ShareStateRequest, ShareStateResult, StoredShareState,
+};
+use coordinator::share::{SharePartition, ShareSnapshot};
 use futures_util::future::join;
+use metadata::config::ShareOffsetReset;
+use storage::shard::FetchError;
 use uuid::Uuid;
 use wire::ErrorCode;
 
 use super::partition::LoadedPartition;
 use super::state::ShareLeader;
-use crate::base::{LeaderEpoch, Offset, PartitionKey};
-use crate::config::ShareOffsetReset;
-use crate::group::{
-    ShareStateError, ShareStateOperation, ShareStateRequest, ShareStateResult, StoredShareState,
-};
-use crate::io::Runtime;
 use crate::node::errors;
 use crate::node::limits::SHARE_PARTITIONS_PER_CORE_MAX;
-use crate::shard::FetchError;
-use crate::share::{SharePartition, ShareSnapshot};
 
 /// The delay before retrying the coordinator, or checking again whether the followers accept this leader.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);

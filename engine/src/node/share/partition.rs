@@ -4,14 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use base::{Bug, Instant, LeaderEpoch, PartitionKey, Signal, planted};
+use coordinator::share::{DeadLetterRange, SharePartition, ShareSnapshot};
+use metadata::config::ShareGroupConfig;
 use rustc_hash::FxHashMap;
 use wire::ErrorCode;
 
 use super::waiters::Waiters;
-use crate::base::{Bug, Instant, LeaderEpoch, PartitionKey, Signal, planted};
-use crate::config::ShareGroupConfig;
 use crate::node::sync::local_lock::LocalLock;
-use crate::share::{DeadLetterRange, SharePartition, ShareSnapshot};
 
 /// The assumed size of a record until the partition has been read.
 const INITIAL_BYTES_PER_OFFSET: usize = 1024;

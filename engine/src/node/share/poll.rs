@@ -2,13 +2,13 @@
 
 use std::rc::Rc;
 
+use base::Instant;
+use base::io::Runtime;
 use wire::ErrorCode;
 
 use super::partition::LoadedPartition;
 use super::state::ShareLeader;
 use super::waiters::Waiter;
-use crate::base::Instant;
-use crate::io::Runtime;
 use crate::node::limits::{ITEMS_PER_YIELD, SHARE_STATE_TIMEOUT};
 use crate::node::purgatory::delayed::FetchId;
 use crate::node::share_sessions::{SessionPartition, ShareSession};

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use base::io::Runtime;
+use base::{LeaderEpoch, Offset, PartitionKey};
+use metadata::Partition;
+use metadata::config::ShareGroupConfig;
+use storage::shard::{Isolation, PeekPosition, Shard};
 use wire::ErrorCode;
 
 use super::partition::LoadedPartition;
-use crate::base::{LeaderEpoch, Offset, PartitionKey};
-use crate::config::ShareGroupConfig;
-use crate::io::Runtime;
-use crate::metadata::Partition;
 use crate::node::catalog::Catalog;
 use crate::node::context::CoreContext;
 use crate::node::dead_letters::writer::DeadLetterWriter;
@@ -19,7 +20,6 @@ use crate::node::fetch::state::FetchPlanner;
 use crate::node::purgatory::state::Purgatory;
 use crate::node::replicas::state::ReplicaManager;
 use crate::node::share_state::client::ShareStateClient;
-use crate::shard::{Isolation, PeekPosition, Shard};
 
 type GroupPartitions = BTreeMap<PartitionKey, Rc<LoadedPartition>>;
 

@@ -69,8 +69,9 @@ impl Waiters {
 
 #[cfg(test)]
 mod tests {
+    use base::CoreId;
+
     use super::*;
-    use crate::base::CoreId;
 
     fn waiter(number: u64, bytes_min: u64) -> Waiter {
         Waiter { fetch: (CoreId(0), number), session: number, bytes_min }

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::base::Signal;
-use crate::group::{
+use base::Signal;
+use base::io::Runtime;
+use coordinator::group::{
     Coordinator, GroupRequest, GroupResponse, ShareStateError, ShareStateOperation, ShareStateRequest,
     ShareStateResult,
 };
-use crate::io::Runtime;
+
 use crate::node::catalog::OFFSETS_TOPIC;
 use crate::node::context::CoreContext;
 use crate::node::coordinators::state::CoordinatorRuntime;

@@ -4,30 +4,31 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base::io::Disk;
+use base::{CoreId, Now, TopicId};
+use cluster::controller::{
+    BrokerRegistration, BrokerStart, ControllerContext, DirectoryReport, directory_records, read_only_image,
+    start_records, upgrade_record,
+};
+use cluster::quorum::{QuorumMember, Voter};
+use metadata::config::BrokerSettings;
+use metadata::{
+    AppendError, Broker, ConfigResource, Image, METADATA_DIRECTORY, MetadataRecord, MoveIntent, OpenError,
+    ProgressFile, QuorumMembership, ReplicaKey, StartHistory, belongs, read_unflushed,
+};
+use storage::shard::{CoreJournal, LossPolicy, StrayFilter, prepare_recovery};
+
 use super::boot_error::BootError;
 use super::core_args::CoreSeed;
 use super::directories::CheckedDirectories;
 use super::recovery_log::log_recovery;
 use super::setup::Setup;
-use crate::base::{CoreId, Now, TopicId};
-use crate::config::BrokerSettings;
-use crate::controller::{
-    BrokerRegistration, BrokerStart, ControllerContext, DirectoryReport, directory_records, read_only_image,
-    start_records, upgrade_record,
-};
-use crate::io::Disk;
-use crate::metadata::{
-    AppendError, Broker, ConfigResource, Image, METADATA_DIRECTORY, MetadataRecord, MoveIntent, OpenError,
-    ProgressFile, QuorumMembership, ReplicaKey, StartHistory, belongs, read_unflushed,
-};
 use crate::node::bootstrap::membership::Membership;
 use crate::node::catalog::Catalog;
 use crate::node::connection::slots::ConnectionSlots;
 use crate::node::keep_replicas::keep_stored_replicas;
 use crate::node::log_dirs::LogDirFailure;
 use crate::node::process::Node;
-use crate::quorum::{QuorumMember, Voter};
-use crate::shard::{CoreJournal, LossPolicy, StrayFilter, prepare_recovery};
 
 /// The most startup records in one append to the metadata log. Each takes about 60 bytes.
 const RECORDS_PER_APPEND: usize = 8192;

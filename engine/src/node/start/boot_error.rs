@@ -1,8 +1,9 @@
 //! The errors of the startup steps that core 0 runs.
 
-use crate::metadata::{AppendError, OpenError};
+use metadata::{AppendError, OpenError};
+use storage::shard::RecoveryError;
+
 use crate::node::log_dirs::LogDirFailure;
-use crate::shard::RecoveryError;
 
 /// The reason that a broker failed to boot.
 #[derive(Debug, thiserror::Error)]

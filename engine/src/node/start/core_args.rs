@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::base::CoreId;
-use crate::config::BrokerSettings;
-use crate::io::Runtime;
-use crate::metadata::Image;
+use base::CoreId;
+use base::io::Runtime;
+use cluster::quorum::QuorumMember;
+use metadata::Image;
+use metadata::config::BrokerSettings;
+use storage::shard::CoreJournal;
+
 use crate::node::process::Node;
-use crate::quorum::QuorumMember;
-use crate::shard::CoreJournal;
 
 /// A callback that puts dynamic broker settings into effect. Topic settings are applied separately.
 pub(crate) type ApplySettings = Box<dyn Fn(&BrokerSettings)>;

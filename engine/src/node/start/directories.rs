@@ -1,12 +1,13 @@
 //! Checks that the log directories and the metadata belong together, before recovery modifies any of them.
 
+use base::io::{Disk, FileName};
+use metadata::{Image, OpenError, has_journals};
+use storage::shard::{StaleStorage, StartCounter, StartCounters};
+
 use super::boot_error::BootError;
 use super::setup::Setup;
-use crate::io::{Disk, FileName};
-use crate::metadata::{Image, OpenError, has_journals};
 use crate::node::bootstrap::metadata_repair::RequiredMetadata;
 use crate::node::log_dirs::{LogDir, LogDirFailure};
-use crate::shard::{StaleStorage, StartCounter, StartCounters};
 
 /// The open log directories, none of which is older than another.
 pub(super) struct CheckedDirectories {

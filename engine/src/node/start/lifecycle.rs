@@ -4,16 +4,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::io::{DiskError, DiskResult, Runtime};
+use base::{CoreId, TopicId};
+use metadata::METADATA_DIRECTORY;
+use storage::shard::{RecoveryError, recover};
+
 use super::core_args::{CoreArgs, CoreSeed};
 use super::recovery_log::log_recovery;
 use super::setup::{Setup, scrub_limits, space_limits};
-use crate::base::{CoreId, TopicId};
-use crate::io::{DiskError, DiskResult, Runtime};
-use crate::metadata::METADATA_DIRECTORY;
 use crate::node::catalog::Catalog;
 use crate::node::core::Core;
 use crate::node::log_dirs::LogDirFailure;
-use crate::shard::{RecoveryError, recover};
 
 /// How long a stopping core waits for other cores to release the buffers that it lent.
 const LOANS_WAIT: Duration = Duration::from_secs(2);

@@ -1,8 +1,8 @@
 //! Logs the result of journal recovery.
 
-use crate::base::CoreId;
-use crate::metadata::Image;
-use crate::shard::RecoveryReport;
+use base::CoreId;
+use metadata::Image;
+use storage::shard::RecoveryReport;
 
 /// A lost journal can quarantine thousands of partitions.
 const PARTITIONS_LOGGED_MAX: usize = 20;

@@ -13,15 +13,15 @@ use std::future::Future;
 use std::pin::pin;
 use std::rc::Rc;
 
+use base::io::{Network, Runtime};
+use base::{CoreId, TopicId};
+use cluster::controller::{BootstrapUsers, BrokerRegistration};
 use futures_util::future::{Either, select};
 
 use super::boot::{Booted, boot};
 use super::boot_error::BootError;
 use super::directories::CheckedDirectories;
 use super::setup::Setup;
-use crate::base::{CoreId, TopicId};
-use crate::controller::{BootstrapUsers, BrokerRegistration};
-use crate::io::{Network, Runtime};
 use crate::node::bootstrap::membership::{Membership, MembershipError, find_cluster};
 use crate::node::core::Core;
 use crate::node::peers::queues::PeerSetup;
@@ -141,7 +141,7 @@ pub async fn start_cores<R: Runtime, N: Network>(
         }
     }
     if let Some((actual, configured)) =
-        first.map(|core| core.cluster_name()).zip(crate::metadata::cluster_name::configured(&setup.settings))
+        first.map(|core| core.cluster_name()).zip(metadata::cluster_name::configured(&setup.settings))
         && actual != configured
     {
         tracing::warn!(

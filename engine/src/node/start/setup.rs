@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metadata::config::{BrokerSettings, CleanerSettings, Listener};
+use metadata::{Endpoint, METADATA_DIRECTORY};
+use storage::shard::{ScrubLimits, ShardSettings, SpaceLimits, SpaceTurns};
 use uuid::Uuid;
 
-use crate::config::{BrokerSettings, CleanerSettings, Listener};
-use crate::metadata::{Endpoint, METADATA_DIRECTORY};
 use crate::node::clients::ClientSecurity;
 use crate::node::connection::leases::ReadMemoryPressure;
 use crate::node::directory_status::DirectoryStatus;
 use crate::node::last_write::LastWrite;
 use crate::node::log_dirs::{LogDir, LogDirs};
 use crate::node::process::CoreDirect;
-use crate::shard::{ScrubLimits, ShardSettings, SpaceLimits, SpaceTurns};
 
 /// The startup configuration and shared state that every core of a broker receives.
 #[derive(Clone, Debug)]

@@ -2,10 +2,11 @@
 
 use std::rc::Rc;
 
+use base::io::{Network, Runtime};
+use base::{CoreId, Now};
+use cluster::controller::BrokerRegistration;
+
 use super::setup::Setup;
-use crate::base::{CoreId, Now};
-use crate::controller::BrokerRegistration;
-use crate::io::{Network, Runtime};
 use crate::node::core::Core;
 use crate::node::peers::queues::PeerSetup;
 use crate::node::peers::rpc_message::RpcMessage;

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use crate::base::Signal;
+use base::Signal;
 
 /// An async lock that admits one task at a time and holds no data.
 #[derive(Debug, Default)]

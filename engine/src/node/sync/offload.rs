@@ -9,8 +9,9 @@
 
 use std::cell::Cell;
 
+use base::Signal;
+
 use super::queue::{QueuePosition, WaitQueue};
-use crate::base::Signal;
 
 /// The most small tasks that one core offloads at a time.
 const SMALL_PERMITS: usize = 4;

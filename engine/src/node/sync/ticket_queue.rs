@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use crate::journal::{Lane, PerLane};
-use crate::shard::Ticket;
+use storage::journal::{Lane, PerLane};
+use storage::shard::Ticket;
 
 /// One sorted queue for each journal lane, so that an item never waits for a lane that it did not write to. An item
 /// with entries in both lanes passes through both queues.

@@ -4,17 +4,17 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use base::io::Runtime;
+use base::record::BatchHeader;
+use base::{CoreId, PartitionKey, TopicId, Verification};
+use coordinator::txn::{ProducerIdAndEpoch, TransactionError, TxnCoordinator, TxnOperation, TxnRequest};
 use wire::ErrorCode;
 use wire::produce::Request;
 
 use super::error_codes;
 use super::run::{Transactions, TxnCoordinatorError, partition_of_transaction};
-use crate::base::{CoreId, PartitionKey, TopicId, Verification};
-use crate::io::Runtime;
 use crate::node::catalog::{Catalog, TopicEntry};
 use crate::node::peers::rpc_message::{VerifyTxnRequest, VerifyTxnResponse};
-use crate::record::BatchHeader;
-use crate::txn::{ProducerIdAndEpoch, TransactionError, TxnCoordinator, TxnOperation, TxnRequest};
 
 /// The first Produce version that implicitly adds partitions to the transaction.
 const VERSION_WITH_IMPLICIT_ADD: i16 = 12;

@@ -1,10 +1,10 @@
 //! Shared by the transaction APIs: maps transaction coordinator errors to Kafka error codes.
 
+use coordinator::txn::TransactionError;
 use wire::ErrorCode;
 
 use super::run::TxnCoordinatorError;
 use crate::node::errors;
-use crate::txn::TransactionError;
 
 /// Returns the error code for a failed transaction operation.
 pub(crate) fn from_failure(failure: &TxnCoordinatorError) -> ErrorCode {

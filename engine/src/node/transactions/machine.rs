@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
+use coordinator::txn::{
+    TransactionError, TxnCoordinator, TxnEffect, TxnMarkers, TxnReplayOutcome, TxnRequest, TxnResponse,
+};
 use wire::DecodeError;
 
-use crate::base::{AppendId, Instant, Now, PartitionKey, ProducerId, Token};
 use crate::node::catalog::{Catalog, TRANSACTIONS_TOPIC};
 use crate::node::coordinators::machine::{
     CoordinatorAction, CoordinatorMachine, CoordinatorWrite, CoordinatorWriteError,
-};
-use crate::txn::{
-    TransactionError, TxnCoordinator, TxnEffect, TxnMarkers, TxnReplayOutcome, TxnRequest, TxnResponse,
 };
 
 impl CoordinatorMachine for TxnCoordinator {

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::io::Runtime;
+use base::{Bug, CoreId, Instant, NodeId, PartitionKey, planted};
+use coordinator::txn::{TxnCoordinator, TxnMarkers};
 use futures_util::future::{join, join_all};
+use storage::shard::{AppendError, Marker, Shard};
 use wire::ErrorCode;
 
 use super::rpc::RPC_TIMEOUT;
-use crate::base::{Bug, CoreId, Instant, NodeId, PartitionKey, planted};
-use crate::io::Runtime;
 use crate::node::catalog::OFFSETS_TOPIC;
 use crate::node::context::CoreContext;
 use crate::node::coordinators::host::CoordinatorHost;
@@ -19,8 +21,6 @@ use crate::node::errors;
 use crate::node::groups::run::Groups;
 use crate::node::peers::queues::{PeerCore, PeerRpc};
 use crate::node::peers::rpc_message::{MarkerResults, RpcMessage};
-use crate::shard::{AppendError, Marker, Shard};
-use crate::txn::{TxnCoordinator, TxnMarkers};
 
 /// The delay before failed marker writes are retried. A leader election may be in progress.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::NodeId;
+use base::io::Runtime;
 use wire::ErrorCode;
 
 use super::run::Transactions;
-use crate::base::NodeId;
-use crate::io::Runtime;
 use crate::node::peers::queues::PeerCore;
 use crate::node::peers::rpc_message::{RpcMessage, VerifyTxnRequest, VerifyTxnResponse};
 

@@ -2,9 +2,14 @@
 
 use std::rc::Rc;
 
-use crate::base::{CoreId, LeaderEpoch};
-use crate::io::Runtime;
-use crate::metadata::Partition;
+use base::io::Runtime;
+use base::{CoreId, LeaderEpoch};
+use coordinator::txn::{
+    ProducerIdAndEpoch, Transaction, TransactionError, TxnCoordinator, TxnOperation, TxnRequest,
+};
+use metadata::Partition;
+use storage::shard::Shard;
+
 use crate::node::catalog::{Catalog, TRANSACTIONS_TOPIC};
 use crate::node::context::CoreContext;
 use crate::node::coordinators::host::CoordinatorNotReady;
@@ -13,10 +18,6 @@ use crate::node::peers::queues::PeerRpc;
 use crate::node::quorum::client::QuorumClient;
 use crate::node::quorum::error::ControlError;
 use crate::node::replicas::state::ReplicaManager;
-use crate::shard::Shard;
-use crate::txn::{
-    ProducerIdAndEpoch, Transaction, TransactionError, TxnCoordinator, TxnOperation, TxnRequest,
-};
 
 /// Why a request to a transaction coordinator failed.
 #[derive(Clone, PartialEq, Eq, Debug)]

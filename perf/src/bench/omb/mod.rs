@@ -20,8 +20,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use engine::record::Codec;
+use base::record::Codec;
 use serde::Deserialize;
+use yaml::parse;
 
 use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::quantity::{Bytes, DurationArg, Fraction, SettingArg, SizeRange};
@@ -29,7 +30,6 @@ use super::topic_profile::TopicProfileArg;
 use crate::load::plan::{Arrivals, KeySpread, Mode, StartAt, TransactionSize};
 use crate::load::stamp::STAMP_BYTES;
 use crate::text;
-use yaml::parse;
 
 /// The longest file that is read.
 const FILE_BYTES_MAX: u64 = 1 << 20;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use engine::record::Record;
+use base::record::Record;
 use uuid::Uuid;
 use wire::share_fetch::PartitionData;
 

@@ -1,6 +1,6 @@
 //! Checks and measures the records of a Fetch response.
 
-use engine::record::{BatchHeader, Records, crc_matches, payload};
+use base::record::{BatchHeader, Records, crc_matches, payload};
 
 use super::assignment::Role;
 use crate::load::group::positions::Position;

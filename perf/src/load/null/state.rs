@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
+use base::record::BatchHeader;
+use base::{LeaderEpoch, Offset};
 use bytes::Bytes;
-use engine::base::{LeaderEpoch, Offset};
-use engine::record::BatchHeader;
 use rustc_hash::FxHashMap;
 use uuid::Uuid;
 

@@ -1,6 +1,6 @@
 //! A response carries whole batches, of which the member may hold only some offsets.
 
-use engine::record::{BatchHeader, Record, Records, crc_matches, payload};
+use base::record::{BatchHeader, Record, Records, crc_matches, payload};
 use uuid::Uuid;
 use wire::share_fetch::{AcquiredRecords, PartitionData};
 
@@ -70,7 +70,7 @@ fn for_each_record<E: From<CorruptBatch>>(
 
 #[cfg(test)]
 mod tests {
-    use engine::record::{BatchBuilder, Codec};
+    use base::record::{BatchBuilder, Codec};
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::record::{BatchBuilder, BatchHeader, Codec, Records, payload};
+use base::record::{BatchBuilder, BatchHeader, Codec, Records, payload};
 use uuid::Uuid;
 use wire::{ErrorCode, List, fetch, produce};
 

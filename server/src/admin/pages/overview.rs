@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use engine::base::NodeId;
-use engine::controller::is_in_maintenance;
-use engine::metadata::Broker;
+use base::NodeId;
+use cluster::controller::is_in_maintenance;
+use metadata::Broker;
 
 use super::html::{Html, Tone, badge, bytes, known, number, text, tiles};
 use super::layout::{OVERVIEW, Page};

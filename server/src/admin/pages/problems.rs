@@ -1,8 +1,8 @@
 //! What is wrong with the cluster, worst first.
 
-use engine::base::NodeId;
-use engine::controller::is_in_maintenance;
-use engine::metadata::Broker;
+use base::NodeId;
+use cluster::controller::is_in_maintenance;
+use metadata::Broker;
 
 use super::html::{Html, Tone, badge, number, text};
 use crate::admin::status::cluster::{ClusterStatus, PartitionHealth};

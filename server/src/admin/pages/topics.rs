@@ -1,6 +1,6 @@
 //! The topic list and the page of one topic. Unhealthy topics and partitions come first.
 
-use engine::base::NodeId;
+use base::NodeId;
 
 use super::groups;
 use super::html::{Html, bytes, known, link, number, sum, text, tiles};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use engine::base::NodeId;
-use engine::metadata::{Image, Partition, Topic};
+use base::NodeId;
+use metadata::{Image, Partition, Topic};
 
 use super::report::{BrokerReport, GroupReport, TopicTotals};
 

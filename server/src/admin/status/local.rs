@@ -4,17 +4,17 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use base::io::Runtime;
+use base::{CoreId, NodeId};
 use bytes::Bytes;
-use engine::base::{CoreId, NodeId};
-use engine::group::GroupListing;
-use engine::io::Runtime;
-use engine::metadata::Image;
+use coordinator::group::GroupListing;
 use engine::node::limits::GROUP_SERIES_BYTES_MAX;
 use engine::node::{
     ClientTraffic, GroupLag, GroupMember, LagTimestampCache, PartitionCounts, TopicLag, TopicLogs,
 };
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use metadata::Image;
 
 use super::report::{BrokerReport, LatencyBuckets, MemberReport, OffsetReport, PartitionLog, StatusQuery};
 use crate::admin::health;

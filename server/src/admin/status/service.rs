@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::sync::{OnceLock, mpsc};
 use std::time::Duration;
 
+use base::NodeId;
 use bytes::Bytes;
-use engine::base::NodeId;
 use engine::node::limits::STATUS_TIMEOUT;
 use futures_channel::mpsc::{UnboundedSender, unbounded};
 use futures_util::StreamExt;

@@ -1,6 +1,6 @@
 //! Errors and warnings in the terms of a Compose file.
 
-use engine::config::{ConfigError, Layer, broker};
+use metadata::config::{ConfigError, Layer, broker};
 
 use super::environment::Environment;
 use crate::config::known::is_service_link;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use engine::config::{Layer, Origin, Protocol, listener_protocol};
+use metadata::config::{Layer, Origin, Protocol, listener_protocol};
 
 pub(super) struct ImpliedSettings<'a> {
     explicit: BTreeMap<&'a str, &'a str>,

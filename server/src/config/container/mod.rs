@@ -20,12 +20,11 @@ mod stores;
 mod tests;
 mod users;
 
-use engine::config::Layer;
-use engine::metadata::Credentials;
-
 pub(super) use diagnostics::{explain, ignored_variables};
 pub(super) use environment::Environment;
 use implied::ImpliedSettings;
+use metadata::Credentials;
+use metadata::config::Layer;
 
 /// Returns the settings that the conventions add to `layers`, and the SCRAM users to create.
 pub(super) fn implied_settings(

@@ -1,7 +1,7 @@
 //! Environments of each image, loaded below a temporary root directory.
 
 use auth::tls::ClientAuth;
-use engine::config::{AlterOp, StoreSource, TlsSettings};
+use metadata::config::{AlterOp, StoreSource, TlsSettings};
 
 use super::escapes;
 use crate::config::{Config, ConfigSources};

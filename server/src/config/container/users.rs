@@ -3,7 +3,7 @@
 use auth::jaas::LoginModule;
 use auth::sasl::Mechanism;
 use auth::scram::{Credential, Hash, ITERATIONS_MIN};
-use engine::metadata::{CredentialKey, Credentials};
+use metadata::{CredentialKey, Credentials};
 use uuid::Uuid;
 
 use super::environment::Environment;

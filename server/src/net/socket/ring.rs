@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::task::{Context, Poll, ready};
 
+use runtime::executor::{IoCounter, Readiness, RingKind, ZeroCopySender, ring_kind};
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, SocketFlags};
 use socket2::{Domain, Protocol, Type};
-use store::runtime::{IoCounter, Readiness, RingKind, ZeroCopySender, ring_kind};
 
 use super::{BoundSocket, Listener, Socket, on_glommio};
 use crate::runtime::Pieces;

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use engine::base::NodeId;
+use base::NodeId;
 use engine::node::{LogDir, LogDirFailure};
-use engine::shard::SpaceLimits;
-use store::data_dir::{DataDir, DataDirError};
+use runtime::data_dir::{DataDir, DataDirError};
+use storage::shard::SpaceLimits;
 use uuid::Uuid;
 
 use super::deadline::{DEADLINE, run_each};

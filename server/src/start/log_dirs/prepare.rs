@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use engine::shard::SpaceLimits;
-use store::data_dir::{DirectIo, drop_ballast, probe_direct_io, space};
-use store::file_system::{Mount, lacks_fallocate};
+use runtime::data_dir::{DirectIo, drop_ballast, probe_direct_io, space};
+use runtime::file_system::{Mount, lacks_fallocate};
+use storage::shard::SpaceLimits;
 
 use crate::start::error::StartError;
 

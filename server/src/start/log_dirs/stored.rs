@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use engine::base::NodeId;
-use engine::metadata::METADATA_DIRECTORY;
-use engine::shard::{StaleStorage, StartCounters};
+use base::NodeId;
 use futures_util::FutureExt;
-use store::ReadOnlyDisk;
+use metadata::METADATA_DIRECTORY;
+use runtime::ReadOnlyDisk;
+use storage::shard::{StaleStorage, StartCounters};
 use uuid::Uuid;
 
 use super::roster;

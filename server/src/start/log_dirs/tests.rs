@@ -1,8 +1,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use engine::config::PeerSettings;
 use engine::node::LogDir;
+use metadata::config::PeerSettings;
 
 use super::{LockedDirs, roster};
 use crate::config::{Config, ConfigSources};

@@ -1,6 +1,6 @@
 //! Fetches: what they hold, when they are answered, what stands beside the records.
 
-use engine::record::{BatchBuilder, Codec};
+use base::record::{BatchBuilder, Codec};
 use wire::{ApiKey, ErrorCode, List, Message, Reader, fetch, list_offsets};
 
 use crate::harness::{Broker, Client, Want, batch, values};
@@ -71,7 +71,7 @@ fn a_fetch_from_within_a_batch_gets_the_whole_batch() {
     for from in 0..6 {
         let (error, _, records) =
             client.fetch("t", 0, from, Want { partition_max_bytes: 1, ..Want::default() });
-        let header = engine::record::BatchHeader::peek(&records).unwrap();
+        let header = base::record::BatchHeader::peek(&records).unwrap();
         let batch = (header.base_offset().0, header.last_offset().0);
         assert_eq!((error, batch), (ErrorCode::None, (from / 3 * 3, from / 3 * 3 + 2)), "from {from}");
     }

@@ -1,15 +1,16 @@
 //! Requests that name a thing twice, or in two ways, or not at all: nobody's data goes for a slip.
 
-use crate::harness::{Broker, Client, batch};
-use crate::semantics::member::{Who, broker, ready};
-use crate::semantics::naming::topic_id;
-use engine::record::BatchHeader;
+use base::record::BatchHeader;
 use uuid::Uuid;
 use wire::delete_topics::Topic;
 use wire::{
     ErrorCode, List, Message, Reader, delete_groups, delete_records, delete_topics, describe_log_dirs, fetch,
     list_offsets, metadata,
 };
+
+use crate::harness::{Broker, Client, batch};
+use crate::semantics::member::{Who, broker, ready};
+use crate::semantics::naming::topic_id;
 
 /// Name or id, and error, of each answer.
 fn delete(client: &mut Client, topics: Vec<Topic<'_>>) -> Vec<(Option<String>, ErrorCode)> {

@@ -10,8 +10,8 @@ mod whole;
 use std::io::{IoSlice, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 
+use runtime::executor::{ExecutorSettings, RingKind, start};
 use server::net::socket::{Listener, RingListener, Socket, bind};
-use store::runtime::{ExecutorSettings, RingKind, start};
 
 use crate::harness::PATIENCE;
 

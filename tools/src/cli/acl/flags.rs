@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use engine::metadata::{CLUSTER_NAME, Operation, PatternType, ResourceType, WILDCARD};
+use metadata::{CLUSTER_NAME, Operation, PatternType, ResourceType, WILDCARD};
 
 use super::entry::{ALLOW, ANY, AclEntry, DENY, OPERATIONS, PATTERNS};
 use crate::cli::exit::UsageError;

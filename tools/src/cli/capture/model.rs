@@ -2,7 +2,7 @@
 
 use std::iter::Sum;
 
-use engine::record::Codec;
+use base::record::Codec;
 use perf::load::compressibility::BatchShape;
 use perf::load::plan::{PARTITIONS_MAX, Sizes, TRANSACTION_TIME_MAX};
 use perf::load::profile::{Distribution, TopicProfile};
@@ -225,7 +225,8 @@ mod tests {
     use perf::bench::{resolve, workload};
 
     use super::super::activity::ActiveGroup;
-    use super::super::sample::{Codecs, tests::batch};
+    use super::super::sample::Codecs;
+    use super::super::sample::tests::batch;
     use super::super::{approximations, render};
     use super::*;
 

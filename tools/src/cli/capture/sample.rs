@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use engine::record::{BatchHeader, Codec, Deflater, HEADER_BYTES, Inflater, MAGIC, Record, Records};
+use base::record::{BatchHeader, Codec, Deflater, HEADER_BYTES, Inflater, MAGIC, Record, Records};
 use perf::load::stamp::STAMP_BYTES;
 
 use super::histogram::Histogram;
@@ -170,7 +170,7 @@ impl Sample {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use engine::record::{Attributes, BatchBuilder};
+    use base::record::{Attributes, BatchBuilder};
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, StdoutLock, Write};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use engine::record::{BatchHeader, EndMarker, HEADER_BYTES, Records, payload};
+use base::record::{BatchHeader, EndMarker, HEADER_BYTES, Records, payload};
 use perf::load::client::ClientError;
 use wire::list_offsets::EARLIEST;
 use wire::{ErrorCode, List, fetch};

@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use engine::record::Record;
+use base::record::Record;
 use perf::load::client::ClientError;
 use perf::load::share::{
     AcknowledgeType, Acknowledgements, PartitionId, ShareMembership, ShareSession, for_each_acquired,

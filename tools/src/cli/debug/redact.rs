@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::LazyLock;
 
-use engine::config::broker;
+use metadata::config::broker;
 use regex::Regex;
 use serde_json::Value;
 

@@ -4,18 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 
+use base::NodeId;
 use clap::Args;
-use engine::base::NodeId;
-use engine::controller::balance::RebalancePlan;
+use cluster::controller::balance::RebalancePlan;
 use wire::ErrorCode;
 use wire::describe_configs::RESOURCE_BROKER;
 
-use super::ReassignmentArgs;
 use super::execute::{LOOK_EVERY, PlanOutcome, execute, patiently};
 use super::rebalance::{clean_up, told};
 use super::show::PlanSummary;
 use super::survey::{ClusterSurvey, DepartingBroker, survey};
-use super::voter_handover;
+use super::{ReassignmentArgs, voter_handover};
 use crate::cli::cluster::Cluster;
 use crate::cli::config::change::{ConfigChange, apply};
 use crate::cli::config::settings::Resource;

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use engine::base::NodeId;
-use engine::controller::balance::{PartitionMove, steps};
+use base::NodeId;
+use cluster::controller::balance::{PartitionMove, steps};
 use perf::load::client::ClientError;
 use perf::report::units;
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use anyhow::ensure;
+use base::NodeId;
 use clap::Args;
-use engine::base::NodeId;
-use engine::controller::balance::PartitionMove;
+use cluster::controller::balance::PartitionMove;
 
 use super::ReassignmentArgs;
 use super::execute::{PlanOutcome, execute, patiently};

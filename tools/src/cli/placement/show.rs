@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-use engine::base::NodeId;
-use engine::controller::balance::{PartitionMove, PlannerPartition, duration, steps};
+use base::NodeId;
+use cluster::controller::balance::{PartitionMove, PlannerPartition, duration, steps};
 use perf::report::units;
 use serde_json::{Value, json};
 
@@ -57,7 +57,7 @@ impl PlanSummary<'_> {
                 "new_replicas": numbers(&one.replicas), "bytes": one.bytes})
         };
         let after = self.after();
-        let broker = |member: &engine::controller::balance::PlannerBroker| {
+        let broker = |member: &cluster::controller::balance::PlannerBroker| {
             let (old, new) = (load(&self.survey.holdings, member.node), load(&after, member.node));
             json!({"id": member.node.0, "rack": member.rack, "bytes": old.bytes, "replicas": old.replicas,
                 "leads": old.leads, "new_bytes": new.bytes, "new_replicas": new.replicas, "new_leads": new.leads})
@@ -136,7 +136,7 @@ fn load(holdings: &[PlannerPartition], node: NodeId) -> BrokerLoad {
 
 #[cfg(test)]
 mod tests {
-    use engine::controller::balance::{BrokerAvailability, PlannerBroker, plan};
+    use cluster::controller::balance::{BrokerAvailability, PlannerBroker, plan};
 
     use super::*;
 

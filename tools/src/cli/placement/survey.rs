@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use engine::base::NodeId;
-use engine::controller::balance::{
+use base::NodeId;
+use cluster::controller::balance::{
     BrokerAvailability, PlannerBroker, PlannerPartition, RebalancePlan, plan, plan_decommission,
     spread_leaders, spread_replicas, usable_capacity,
 };

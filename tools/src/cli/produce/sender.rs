@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use engine::base::{ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, HEADER_BYTES};
+use base::record::{BatchBuilder, HEADER_BYTES};
+use base::{ProducerEpoch, ProducerId};
 use perf::load::client::ClientError;
 use perf::load::plan::Acks;
 use perf::load::setup::{producer_identity, topic_configs};
@@ -317,7 +317,7 @@ impl<'a> Sender<'a> {
     /// Whether no batch could take it. Compressed, it may be short enough.
     fn is_too_long(&mut self, record: &Record) -> bool {
         let bare = |sender: &Self| record.payload_bytes() + HEADER_BYTES > sender.batch_bytes_max;
-        if self.args.compression.0 != engine::record::Codec::None || !bare(self) {
+        if self.args.compression.0 != base::record::Codec::None || !bare(self) {
             return false;
         }
         // Somebody may have given it more since.

@@ -4,21 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use engine::base::{CoreId, LeaderEpoch, Now, Offset, PartitionKey};
-use engine::io::FileName;
-use engine::journal::{EntryKind, JournalEntry, LogEnd, PerLane};
-use engine::log::names::SegmentFile;
-use engine::log::segments::{Applied, BatchLocation};
-use engine::metadata::storage::{self, LogFileEnd};
-use engine::metadata::{Image, MoveIntent};
-use engine::partition::PartitionState;
-use engine::shard::{
+use ::storage::journal::{EntryKind, JournalEntry, LogEnd, PerLane};
+use ::storage::log::names::SegmentFile;
+use ::storage::log::segments::{Applied, BatchLocation};
+use ::storage::partition::PartitionState;
+use ::storage::shard::{
     CheckpointCoverage, Discrepancy, DiscrepancyKind, JournalReader, LossPolicy, ReadFrame, RecoveryError,
     check_directory, read_extent_blocks,
 };
+use base::io::FileName;
+use base::{CoreId, LeaderEpoch, Now, Offset, PartitionKey};
 use futures_util::FutureExt;
+use metadata::storage::LogFileEnd;
+use metadata::{Image, MoveIntent, storage};
+use runtime::ReadOnlyDisk;
 use server::StoredDirs;
-use store::ReadOnlyDisk;
 
 use super::Report;
 use super::partition::{ExpectedSegment, Overlay, verify_segment, verify_small_files};
@@ -34,7 +34,7 @@ pub(super) struct ReplayedPartition {
     pub(super) state: PartitionState,
     /// The log start with the journal's word: what lies below it may be gone.
     log_start: Offset,
-    pub(super) head: engine::log::Segments,
+    pub(super) head: ::storage::log::Segments,
     broken: bool,
     /// Its log ends at an extent that was not completely written.
     ended: bool,

@@ -4,11 +4,11 @@ use std::io::{BufReader, Cursor, Read, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use engine::base::{LeaderEpoch, Offset};
-use engine::log::index::{Entry, OffsetEntry, TimeEntry};
-use engine::log::names::{self, SegmentFile};
-use engine::log::{LeaderEpochs, ProducerTable};
-use engine::record::BatchHeader;
+use base::record::BatchHeader;
+use base::{LeaderEpoch, Offset};
+use storage::log::index::{Entry, OffsetEntry, TimeEntry};
+use storage::log::names::SegmentFile;
+use storage::log::{LeaderEpochs, ProducerTable, names};
 
 use super::Report;
 use crate::log::backlog::SegmentOpener;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 
-use engine::base::PartitionKey;
-use engine::io::FileName;
-use engine::log::cleaner::Swap;
-use engine::log::names::SegmentFile;
+use base::PartitionKey;
+use base::io::FileName;
+use storage::log::cleaner::Swap;
+use storage::log::names::SegmentFile;
 
 use super::Report;
 use super::data_dir::ReplayedPartition;

@@ -43,7 +43,7 @@ const PAIRS: usize = 4000;
 const CHANGE_BYTES: u64 = 6 * 4 * PAIRS as u64;
 
 /// A metadata log that is nearly full.
-const METADATA_BYTES: u64 = engine::metadata::LOG_BYTES_MAX - CHANGE_BYTES;
+const METADATA_BYTES: u64 = ::metadata::LOG_BYTES_MAX - CHANGE_BYTES;
 
 /// Of the last of the producers: records that are left when it is cut.
 const YOUNG: i64 = 30;

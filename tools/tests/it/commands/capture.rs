@@ -6,7 +6,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use engine::record::{BatchBuilder, Codec};
+use base::record::{BatchBuilder, Codec};
 use serde_json::Value;
 use wire::{ApiKey, ErrorCode};
 

@@ -1,7 +1,7 @@
 //! Transactions from the command line: what is sent in one, what readers see of it, and what an administrator does with those that stay open.
 
-use engine::base::{ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, Codec};
+use base::record::{BatchBuilder, Codec};
+use base::{ProducerEpoch, ProducerId};
 use wire::{List, Records, produce};
 
 use crate::commands::World;

@@ -3,10 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
-use engine::journal::file_name;
-use engine::record::{BatchBuilder, Codec};
-use engine::shard::Checkpoint;
-use sim::{World, WriteCap};
+use base::record::{BatchBuilder, Codec};
+use sim_machine::{World, WriteCap};
+use storage::journal::file_name;
+use storage::shard::Checkpoint;
 
 use super::{PARTITIONS, POOL, create_topic, export, first_segment, flip, key, open_shard, verify};
 use crate::ringlog::ringlog;

@@ -7,17 +7,18 @@ mod swap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::ringlog::ringlog;
-use engine::base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey, TopicId};
-use engine::config::TopicSettings;
-use engine::io::{Disk, FileName, IO_BYTES_MAX, Open};
-use engine::metadata::{MetadataRecord, PartitionState, ReplicaKey};
-use engine::partition::HostedPartition;
-use engine::quorum::Voter;
-use engine::record::{BatchBuilder, Codec};
-use engine::shard::{AppendError, Shard, ShardSettings};
+use base::io::{Disk, FileName, IO_BYTES_MAX, Open};
+use base::record::{BatchBuilder, Codec};
+use base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey, TopicId};
+use cluster::quorum::Voter;
+use metadata::config::TopicSettings;
+use metadata::{MetadataRecord, PartitionState, ReplicaKey};
 use serde_json::Value;
-use sim::{SimDisk, World, recover};
+use sim_machine::{SimDisk, World, recover};
+use storage::partition::HostedPartition;
+use storage::shard::{AppendError, Shard, ShardSettings};
+
+use crate::ringlog::ringlog;
 
 fn verify(dir: &Path) -> (u64, Value) {
     let (damages, lines) = ringlog(&["verify", dir.to_str().expect("text")]);
@@ -252,14 +253,14 @@ fn what_a_broker_found_damaged_is_listed_from_its_directory() {
         disk.write(&file, 8192, disk.seal(block, 4096)).await.expect("written");
         disk.flush(&file).await.expect("flushed");
         let shard = open_shard(&inner).await;
-        let mut from = engine::base::Offset(0);
+        let mut from = base::Offset(0);
         let fenced = loop {
             match shard.read(key(0), from, 4096, true).await {
                 Ok(fetched) => {
                     let first = fetched.slices.first().expect("a record");
-                    from = engine::record::BatchHeader::peek(first).expect("a header").next_offset();
+                    from = base::record::BatchHeader::peek(first).expect("a header").next_offset();
                 }
-                Err(engine::shard::FetchError::Quarantined(range)) => break range,
+                Err(storage::shard::FetchError::Quarantined(range)) => break range,
                 Err(error) => panic!("{error}"),
             }
         };

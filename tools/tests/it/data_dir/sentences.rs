@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use engine::base::{LeaderEpoch, Offset};
-use engine::io::FileName;
-use engine::record::BatchHeader;
+use base::io::FileName;
+use base::record::BatchHeader;
+use base::{LeaderEpoch, Offset};
 use serde_json::Value;
 
 use crate::data_dir::{data_dir, key, ringlog};

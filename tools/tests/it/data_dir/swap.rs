@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::base::{CoreId, LeaderEpoch};
-use engine::config::{CleanerSettings, Cleanup, TopicSettings};
-use engine::partition::HostedPartition;
-use engine::record::{BatchBuilder, Codec};
-use engine::shard::{Shard, ShardSettings};
-use sim::faults::{CrashPoint, StepSide};
-use sim::{SimDisk, World, recover};
+use base::record::{BatchBuilder, Codec};
+use base::{CoreId, LeaderEpoch};
+use metadata::config::{CleanerSettings, Cleanup, TopicSettings};
+use sim_machine::faults::{CrashPoint, StepSide};
+use sim_machine::{SimDisk, World, recover};
+use storage::partition::HostedPartition;
+use storage::shard::{Shard, ShardSettings};
 
 use crate::data_dir::{PARTITIONS, POOL, create_topic, export, key, ringlog};
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use engine::record::BatchHeader;
+use base::record::BatchHeader;
 use perf::load::null::NullBroker;
 use wire::{
     ApiKey, ErrorCode, List, Message, Reader, Records, RequestHeader, ResponseHeader, Writer, fetch,

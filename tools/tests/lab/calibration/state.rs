@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use engine::record::BatchHeader;
+use base::record::BatchHeader;
 use rustix::process::Pid;
 use wire::ErrorCode;
 

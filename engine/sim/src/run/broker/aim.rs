@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use sim_machine::PageCorruption;
+use sim_machine::random::Random;
+
 use super::machine::NO_WRITES;
 use super::plan::{Act, PRODUCERS, Plan};
-use crate::PageCorruption;
-use crate::random::Random;
 use crate::run::Op;
 use crate::run::durability::NEVER_FLUSHED;
 use crate::run::plan::{CorruptionTarget, Crash, FaultProfile, Rot, StopKind};

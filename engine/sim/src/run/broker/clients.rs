@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use engine::node::CloseReason;
+use sim_machine::world::World;
 use wire::{ApiKey, ErrorCode, Message};
 
 use super::corruption::InjectedCorruption;
 use crate::node::{Connection, SimNode};
 use crate::run::topic::CheckResult;
-use crate::world::World;
 
 /// The first thing that was wrong.
 pub(super) type Verdict = Rc<RefCell<Option<String>>>;

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use engine::base::{Offset, PartitionKey, TopicId};
+use base::{Offset, PartitionKey, TopicId};
+use sim_machine::random::Random;
 use uuid::Uuid;
 use wire::{ErrorCode, List, Message, Reader, delete_records as deletion, fetch, list_offsets};
 
@@ -11,7 +12,6 @@ use super::clients::Clients;
 use super::partition::{Partition, Presence};
 use super::topics::Topics;
 use crate::node::Connection;
-use crate::random::Random;
 use crate::run::topic::CheckResult;
 
 /// By topic id.

@@ -11,11 +11,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use engine::base::PartitionKey;
-use engine::group::partition_of;
-use engine::log::CorruptRange;
+use base::PartitionKey;
+use coordinator::group::partition_of;
 use engine::node::OFFSETS_TOPIC;
-use engine::shard::KnownCorruption;
+use sim_machine::world::World;
+use storage::log::CorruptRange;
+use storage::shard::KnownCorruption;
 use wire::ErrorCode;
 
 use super::clients::Clients;
@@ -25,7 +26,6 @@ use super::topics::INDEX_INTERVAL_BYTES_MAX;
 use crate::run::fault_atlas::{FaultAtlas, dir_of, judge};
 use crate::run::plan::Rot;
 use crate::run::topic::CheckResult;
-use crate::world::World;
 
 /// What was damaged, over all lives of the broker.
 #[derive(Default)]

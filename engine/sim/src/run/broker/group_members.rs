@@ -15,9 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::PartitionKey;
 use bytes::Bytes;
-use engine::base::PartitionKey;
-use engine::group::{
+use coordinator::group::{
     ConsumerHeartbeatRequest, GroupError, GroupRequest, GroupResponse, JoinGroupRequest, JoinGroupResponse,
     LeavingMember, MemberRef, Protocol, SyncGroupRequest,
 };

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::{PartitionKey, TopicId};
 use bytes::Bytes;
-use engine::base::{PartitionKey, TopicId};
-use engine::group::{
+use coordinator::group::{
     CommitOffset, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, GroupError, GroupRejection,
     GroupRequest, GroupResponse, JoinGroupRequest, JoinGroupResponse, JoinedMember, LeavingMember, MemberRef,
     OffsetCommitRequest, SyncGroupRequest, SyncGroupResponse,

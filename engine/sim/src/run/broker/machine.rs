@@ -5,9 +5,12 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::{CoreId, JUMP_MS, PartitionKey};
-use engine::io::DiskOp;
+use base::io::DiskOp;
+use base::{CoreId, JUMP_MS, PartitionKey};
 use engine::node::Setup;
+use sim_machine::faults::{Buggify, CrashPoint};
+use sim_machine::random::Random;
+use sim_machine::world::World;
 
 use super::clients::{Clients, Verdict};
 use super::commits::Commits;
@@ -18,9 +21,7 @@ use super::groups::Groups;
 use super::plan::{self, Act, BrokerSetup, PRODUCERS, Plan};
 use super::producer::Producer;
 use super::topics::Topics;
-use crate::faults::{Buggify, CrashPoint};
 use crate::node::{SimNode, setup};
-use crate::random::Random;
 use crate::run::backlog::check_limit;
 use crate::run::durability::awaits_checkpoint;
 use crate::run::keep::ActSelection;
@@ -28,7 +29,6 @@ use crate::run::plan::{self as disk, Crash, FaultProfile, StopKind};
 use crate::run::story::Story;
 use crate::run::topic::CheckResult;
 use crate::run::{Op, Outcome, maintenance};
-use crate::world::World;
 
 /// A broker that was told to stop at a step and does not come there stops after this.
 const STOP_WITHIN: Duration = Duration::from_millis(60);
@@ -176,7 +176,7 @@ impl Machine {
         let Some(life) = self.start(None)? else { return Ok(()) };
         let before = self.acknowledged();
         for producer in &self.producers {
-            let draw = self.world.random(crate::Random::bits);
+            let draw = self.world.random(sim_machine::Random::bits);
             life.clients.run(producer.clone().produce(life.clients.clone(), self.topics.clone(), draw));
         }
         self.world.pass(LAST_ANSWER_WITHIN);

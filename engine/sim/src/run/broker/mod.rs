@@ -35,9 +35,10 @@ pub mod plan;
 mod producer;
 mod topics;
 
+use sim_machine::sites::SiteRates;
+
 use super::keep::ActSelection;
 use super::{Outcome, SimulationPlan};
-use crate::sites::SiteRates;
 
 impl SimulationPlan for plan::Plan {
     fn world_seed(&self) -> u64 {

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::{Offset, PartitionKey};
-use engine::config::TopicSettings;
-use engine::record::BatchHeader;
+use base::record::BatchHeader;
+use base::{Offset, PartitionKey};
+use metadata::config::TopicSettings;
 use wire::{ErrorCode, List, Message, Reader, fetch, list_offsets};
 
 use super::clients::Clients;

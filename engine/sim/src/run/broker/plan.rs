@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use sim_machine::faults::Buggify;
+use sim_machine::random::Random;
+
 use super::group_members::{CLASSIC, MEMBERS, NEW};
 use super::topics::{LASTING, PASSING};
-use crate::faults::Buggify;
-use crate::random::Random;
 use crate::run::Op;
 use crate::run::backlog::BacklogPlan;
 use crate::run::durability::{draw_flush_messages, insert_changes};

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::{PartitionKey, ProducerEpoch, ProducerId};
-use engine::record::{BatchBuilder, Codec};
+use base::record::{BatchBuilder, Codec};
+use base::{PartitionKey, ProducerEpoch, ProducerId};
+use sim_machine::random::Random;
 use wire::{ErrorCode, List, Message, Reader, Records, api_versions, init_producer_id, produce};
 
 use super::clients::Clients;
 use super::partition::Partition;
 use super::topics::Topics;
 use crate::node::Connection;
-use crate::random::Random;
 use crate::run::topic::CheckResult;
 
 /// By topic id.

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::{PartitionKey, TopicId};
-use engine::config::TopicSettings;
+use ::metadata::config::TopicSettings;
+use base::{PartitionKey, TopicId};
+use sim_machine::random::Random;
 use uuid::Uuid;
 use wire::{
     ErrorCode, Message, Reader, create_partitions, create_topics, delete_topics, incremental_alter_configs,
@@ -18,7 +19,6 @@ use wire::{
 use super::clients::Clients;
 use super::partition::{Partition, Presence};
 use crate::node::Connection;
-use crate::random::Random;
 use crate::run::durability::draw_flush_messages;
 use crate::run::topic::CheckResult;
 

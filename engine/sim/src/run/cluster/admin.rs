@@ -3,8 +3,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::Offset;
+use base::Offset;
 use engine::node::OFFSETS_TOPIC;
+use sim_machine::random::Random;
 use wire::{
     ErrorCode, Message, Reader, create_topics, delete_records, find_coordinator,
     incremental_alter_configs as alter,
@@ -16,7 +17,6 @@ use super::ledger::Partition;
 use super::plan::{Plan, Topic};
 use super::transactor;
 use crate::node::Connection;
-use crate::random::Random;
 use crate::run::topic::CheckResult;
 
 /// How often somebody looks whether there is one who joins.

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use sim_machine::random::Random;
 use wire::{ErrorCode, Message, Reader, find_coordinator, offset_fetch};
 
 use super::brokers::Brokers;
@@ -16,7 +17,6 @@ use super::ledger::Partition;
 use super::plan::Plan;
 use super::read_back::{ReplicaLog, check_identical, read_replicas};
 use super::transactor::{GROUP, PARTITIONS, TOPIC, TRANSACTORS, Transactor, coordinator};
-use crate::random::Random;
 use crate::run::topic::CheckResult;
 
 /// The longest pause between two fetches, ms.

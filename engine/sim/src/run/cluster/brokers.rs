@@ -4,20 +4,20 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::base::{NodeId, PartitionKey, Signal};
-use engine::io::Runtime;
-use engine::metadata::{Image, PartitionState};
-use engine::shard::{ReplicaOffsets, Shard};
+use base::io::Runtime;
+use base::{NodeId, PartitionKey, Signal};
 use engine::telemetry::ClientTelemetry;
+use metadata::{Image, PartitionState};
+use sim_machine::disk::SimDisk;
+use sim_machine::random::Random;
+use sim_machine::runtime::SimRuntime;
+use sim_machine::world::World;
+use storage::shard::{ReplicaOffsets, Shard};
 use wire::Message;
 
 use super::ledger::Partition;
-use crate::disk::SimDisk;
 use crate::node::{Connection, SimNode};
-use crate::random::Random;
 use crate::run::story::Story;
-use crate::runtime::SimRuntime;
-use crate::world::World;
 
 /// How many there are at most.
 pub(super) const BROKERS: usize = 5;

@@ -3,12 +3,12 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use engine::metadata::Position;
 use engine::node::OFFSETS_TOPIC;
+use metadata::Position;
+use sim_machine::random::Random;
 use wire::{ErrorCode, Message, Reader, find_coordinator, offset_commit, offset_fetch};
 
 use super::brokers::Brokers;
-use crate::random::Random;
 use crate::run::topic::CheckResult;
 
 /// The group, and a partition that is there in any world.

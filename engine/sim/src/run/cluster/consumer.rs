@@ -3,11 +3,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use sim_machine::random::Random;
 use wire::{ErrorCode, List, Message, Reader, fetch};
 
 use super::brokers::Brokers;
 use super::ledger::{Partition, batches};
-use crate::random::Random;
 
 /// By name.
 const VERSION: i16 = 12;

@@ -6,8 +6,7 @@
 use std::collections::BTreeSet;
 
 use clap::ValueEnum;
-
-use crate::random::Random;
+use sim_machine::random::Random;
 
 /// A workload or a kind of fault that a cluster seed may enable.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]

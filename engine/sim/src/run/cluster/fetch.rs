@@ -1,13 +1,13 @@
 //! Fetch requests to one replica, and their responses as a consumer decodes them.
 
-use engine::base::Offset;
-use engine::log::AbortedTxn;
-use engine::record::{BatchHeader, EndMarker, HEADER_BYTES, Records};
+use base::Offset;
+use base::record::{BatchHeader, EndMarker, HEADER_BYTES, Records};
+use sim_machine::random::Random;
+use storage::log::AbortedTxn;
 use wire::{ErrorCode, List, Message, Reader, fetch};
 
 use super::brokers::Brokers;
 use super::ledger::Partition;
-use crate::random::Random;
 use crate::run::transactions::consumer::committed;
 
 /// The last version that identifies topics by name.

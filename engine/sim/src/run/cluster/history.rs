@@ -6,11 +6,11 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::record::BatchBuilder;
+use base::record::BatchBuilder;
+use sim_machine::random::Random;
 
 use super::fetch::{ConsumedRecord, IsolationLevel};
 use super::read_back::ReplicaLog;
-use crate::random::Random;
 use crate::run::story::Story;
 use crate::run::topic::CheckResult;
 

@@ -1,6 +1,6 @@
 //! What must hold of all replicas: at any time, and once the cluster is at rest.
 
-use engine::base::{LeaderEpoch, NodeId};
+use base::{LeaderEpoch, NodeId};
 
 use super::brokers::{BROKERS, Brokers, id};
 use super::ledger::Partition;

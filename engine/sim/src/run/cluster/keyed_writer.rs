@@ -4,7 +4,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::record::{BatchBuilder, Codec};
+use base::record::{BatchBuilder, Codec};
+use sim_machine::random::Random;
 use wire::{ErrorCode, List, Message, Reader, Records, produce};
 
 use super::brokers::Brokers;
@@ -12,7 +13,6 @@ use super::history::{History, Txn, TxnOutcome};
 use super::ledger::Partition;
 use super::producer::init;
 use super::transactor::TRANSACTORS;
-use crate::random::Random;
 
 /// The longest pause before a request, ms. Pauses spread the records over many segments.
 const PAUSE_MS_MAX: u64 = 250;

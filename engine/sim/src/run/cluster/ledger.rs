@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 
-use engine::record::BatchHeader;
+use base::record::BatchHeader;
 
 use crate::run::topic::CheckResult;
 

@@ -1,15 +1,15 @@
 //! Requests moves between log directories, and checks that they leave no files behind.
 
-use engine::io::FileName;
-use engine::metadata::{Image, UNCOMMITTED_DIRECTORY};
+use base::io::FileName;
+use metadata::{Image, UNCOMMITTED_DIRECTORY};
+use sim_machine::random::Random;
+use sim_machine::world::World;
 use wire::alter_replica_log_dirs::{Dir, Request, Response, Topic};
 use wire::{ErrorCode, Message, Reader};
 
 use super::brokers::{Brokers, id};
 use super::ledger::Partition;
-use crate::random::Random;
 use crate::run::topic::CheckResult;
-use crate::world::World;
 
 /// Requests a random directory for each replica. Drawing the current one cancels an earlier move.
 pub(super) async fn move_replicas(

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::io::DiskFault;
+use base::io::DiskFault;
+use cluster::peer::Secret;
 use engine::node::PeerSetup;
-use engine::peer::Secret;
+use sim_machine::network::Net;
+use sim_machine::random::Random;
+use sim_machine::universe::Universe;
+use sim_machine::world::World;
+use sim_machine::{Corruption, DiskSnapshot};
 use uuid::Uuid;
 
 use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
 use super::plan::{Plan, Shutdown};
-use crate::network::Net;
 use crate::node::{SimNode, setup, with_log_dirs};
-use crate::random::Random;
-use crate::tamper::{Corruption, DiskSnapshot};
-use crate::universe::Universe;
-use crate::world::World;
 
 /// The most log directories of one broker.
 const DISKS_MAX: usize = 3;

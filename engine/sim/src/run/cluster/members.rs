@@ -5,14 +5,14 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::metadata::Image;
 use engine::node::OFFSETS_TOPIC;
+use metadata::Image;
+use sim_machine::random::Random;
 use wire::consumer_group_heartbeat::{Request, Response, TopicPartitions};
 use wire::{ErrorCode, Message, Reader, find_coordinator};
 
 use super::brokers::Brokers;
 use super::transactor::coordinator;
-use crate::random::Random;
 use crate::run::topic::CheckResult;
 
 pub(super) const MEMBERS: usize = 2;

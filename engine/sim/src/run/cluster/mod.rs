@@ -64,13 +64,12 @@ mod telemetry;
 mod transactor;
 mod workload;
 
+use base::Site;
 pub use run::REST;
-
-use engine::base::Site;
+use sim_machine::sites::{ALWAYS, SiteRates};
 
 use super::keep::ActSelection;
 use super::{Outcome, SimulationPlan};
-use crate::sites::{ALWAYS, SiteRates};
 
 impl SimulationPlan for plan::Plan {
     fn world_seed(&self) -> u64 {

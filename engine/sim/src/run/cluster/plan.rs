@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use sim_machine::Corruption;
+use sim_machine::network::NetFaults;
+use sim_machine::random::Random;
+
 use super::brokers::BROKERS;
 use super::features::{Feature, FeatureOverrides};
 use super::group_operations::{HEARTBEAT_MS, SESSION_MS};
 use super::members::MEMBERS;
 use super::transactor;
-use crate::network::NetFaults;
-use crate::random::Random;
 use crate::run::Op;
 use crate::run::backlog::BacklogPlan;
-use crate::tamper::Corruption;
 
 /// Producers, of which each has a partition of its own or shares one.
 pub(super) const PRODUCERS: usize = 4;

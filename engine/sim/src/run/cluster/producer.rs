@@ -5,15 +5,15 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::{ProducerEpoch, ProducerId, Signal};
-use engine::record::{BatchBuilder, BatchHeader, Codec};
+use base::record::{BatchBuilder, BatchHeader, Codec};
+use base::{ProducerEpoch, ProducerId, Signal};
+use sim_machine::random::Random;
 use wire::{ErrorCode, List, Message, Reader, Records, init_producer_id, produce};
 
 use super::brokers::Brokers;
 use super::invariants::check_shown;
 use super::ledger::Partition;
 use crate::node::Connection;
-use crate::random::Random;
 
 /// By name.
 const VERSION: i16 = 9;

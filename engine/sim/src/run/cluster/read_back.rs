@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use sim_machine::random::Random;
 use wire::ErrorCode;
 
 use super::brokers::{Brokers, id};
 use super::fetch::{FetchPosition, FetchedRange, IsolationLevel, fetch};
 use super::ledger::{Batch, Partition, batches};
-use crate::random::Random;
 use crate::run::topic::CheckResult;
 
 /// A replica must be readable within this time. The read may be what detects corruption and starts the repair.

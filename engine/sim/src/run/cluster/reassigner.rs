@@ -3,15 +3,15 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use engine::config::MAINTENANCE;
+use metadata::config::MAINTENANCE;
+use sim_machine::network::Net;
+use sim_machine::random::Random;
 use wire::alter_partition_reassignments::{Partition as Asked, Request, Response, Topic};
 use wire::describe_configs::RESOURCE_BROKER;
 use wire::{ErrorCode, Message, Reader, elect_leaders, incremental_alter_configs as alter};
 
 use super::brokers::{Brokers, id};
 use super::ledger::Partition;
-use crate::network::Net;
-use crate::random::Random;
 use crate::run::topic::CheckResult;
 
 /// One time in so many he takes back what is under way.

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::metadata::{Image, PartitionState};
+use metadata::{Image, PartitionState};
+use sim_machine::random::Random;
+use sim_machine::universe::Universe;
 
 use super::admin::{
     LOSSY, check_creation_without, create_first, create_internal, create_late, set_flush_messages,
@@ -19,11 +21,9 @@ use super::plan::{Act, DiskReplacement, LastReplicaLoss, Plan, Shutdown, Tamperi
 use super::read_back::check_last_copies;
 use super::reassigner::{diverge, maintain_leader, reassign, rotate_leader};
 use super::workload::Workload;
-use crate::random::Random;
 use crate::run::Outcome;
 use crate::run::keep::ActSelection;
 use crate::run::topic::CheckResult;
-use crate::universe::Universe;
 
 /// A healed cluster has come to rest within this.
 pub const REST: Duration = Duration::from_secs(30);

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use sim_machine::random::Random;
 use wire::streams_group_heartbeat::{Request, Response, Subtopology, TaskIds, TopicInfo, Topology};
 use wire::{ErrorCode, Message, Reader};
 
@@ -17,7 +18,6 @@ use super::features::Feature;
 use super::members::{HEARTBEAT_MS_MAX, LEAVE_EPOCH, current_coordinator};
 use super::plan::Plan;
 use super::streams_commit::{GROUP, SOURCE, StreamsCommit};
-use crate::random::Random;
 use crate::run::topic::CheckResult;
 
 const REPARTITION: &str = "app-repartition";

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use sim_machine::random::Random;
 use wire::{
     ErrorCode, Message, Reader, end_txn, find_coordinator, init_producer_id, offset_commit, offset_fetch,
     txn_offset_commit,
@@ -11,7 +12,6 @@ use wire::{
 
 use super::brokers::Brokers;
 use super::transactor::{TIMEOUT_MS, coordinator};
-use crate::random::Random;
 use crate::run::topic::CheckResult;
 
 pub(super) const GROUP: &str = "app";

@@ -8,16 +8,16 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::Instant;
-use engine::metadata::Image;
+use base::Instant;
 use engine::telemetry::ClientTelemetry;
+use metadata::Image;
+use sim_machine::random::Random;
 use uuid::Uuid;
 use wire::describe_configs::RESOURCE_CLIENT_METRICS;
 use wire::{ErrorCode, Message, Reader, alter_configs, get_telemetry_subscriptions, push_telemetry};
 
 use super::brokers::{BROKERS, Brokers, id};
 use super::features::Feature;
-use crate::random::Random;
 use crate::run::topic::CheckResult;
 
 const NAME: &str = "all-clients";

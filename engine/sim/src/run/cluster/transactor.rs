@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::{ProducerEpoch, ProducerId, Signal};
-use engine::record::{BatchBuilder, Codec};
+use base::record::{BatchBuilder, Codec};
+use base::{ProducerEpoch, ProducerId, Signal};
+use sim_machine::random::Random;
 use wire::{
     ErrorCode, List, Message, Reader, Records, add_offsets_to_txn, add_partitions_to_txn, end_txn,
     find_coordinator, init_producer_id, produce, txn_offset_commit,
@@ -15,7 +16,6 @@ use wire::{
 
 use super::brokers::Brokers;
 use super::history::{History, Txn, TxnOutcome};
-use crate::random::Random;
 
 /// Where they write, and its partitions: one for each of them, whose offset it commits.
 pub(super) const TOPIC: &str = "keyed";

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use engine::node::OFFSETS_TOPIC;
+use sim_machine::random::Random;
 
 use super::admin::{LOSSY, delete};
 use super::auditor::Auditor;
@@ -21,7 +22,6 @@ use super::read_back::{check_identical, check_ledger, read_replicas};
 use super::streams::StreamsGroup;
 use super::telemetry::TelemetryWorkload;
 use super::transactor::TOPIC;
-use crate::random::Random;
 use crate::run::topic::CheckResult;
 
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";

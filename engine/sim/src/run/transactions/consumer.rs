@@ -4,8 +4,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
-use engine::log::AbortedTxn;
-use engine::record::{BatchHeader, EndMarker, HEADER_BYTES, crc_matches};
+use base::record::{BatchHeader, EndMarker, HEADER_BYTES, crc_matches};
+use storage::log::AbortedTxn;
 
 /// A batch that counts: its first offset and its checksum.
 pub(in crate::run) type Seen = (i64, u32);

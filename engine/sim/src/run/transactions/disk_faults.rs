@@ -1,15 +1,15 @@
 //! What a rough disk does to a machine with transactions. What is refused must be there in the end, but for what `is_lasting`.
 
-use engine::base::PartitionKey;
-use engine::io::{BLOCK, DiskOp, FileName};
-use engine::shard::FetchError;
+use base::PartitionKey;
+use base::io::{BLOCK, DiskOp, FileName};
+use sim_machine::PageCorruption;
+use sim_machine::random::Random;
+use sim_machine::world::World;
+use storage::shard::FetchError;
 
 use super::partitions::{draw_uncompacted, key_of};
-use crate::inode::PageCorruption;
-use crate::random::Random;
 use crate::run::fault_atlas::dir_of;
 use crate::run::plan::OPERATIONS;
-use crate::world::World;
 
 /// Files that say nothing but what the segments do.
 const BESIDE: [&str; 4] = [".index", ".timeindex", ".txnindex", ".snapshot"];

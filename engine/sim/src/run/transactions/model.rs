@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use engine::record::EndMarker;
-use engine::shard::LogBounds;
+use base::record::EndMarker;
+use storage::shard::LogBounds;
 
 use super::consumer::Seen;
 use crate::run::durability::flushed_end;

@@ -1,10 +1,9 @@
 //! The partitions of a run.
 
-use engine::base::{PartitionKey, TopicId};
-use engine::config::{Cleanup, TopicSettings};
+use base::{PartitionKey, TopicId};
+use metadata::config::{Cleanup, TopicSettings};
+use sim_machine::random::Random;
 use uuid::Uuid;
-
-use crate::random::Random;
 
 /// How many there are.
 pub(super) const PARTITIONS: usize = 3;

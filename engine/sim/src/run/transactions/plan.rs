@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use sim_machine::faults::StepSide;
+use sim_machine::random::Random;
+use sim_machine::sites::SiteRates;
+
 use super::disk_faults::DiskFaultEvent;
 use super::partitions::{COMPACTED, PARTITIONS, RETAINED, draw_uncompacted};
-use crate::faults::StepSide;
-use crate::random::Random;
 use crate::run::backlog::BacklogPlan;
 use crate::run::durability::{draw_flush_messages, insert_changes};
 use crate::run::keep::ActSelection;
 use crate::run::plan::StopKind;
 use crate::run::{Op, Outcome, SimulationPlan};
-use crate::sites::SiteRates;
 
 /// Transactional producers of each partition.
 pub(super) const PRODUCERS: usize = 4;

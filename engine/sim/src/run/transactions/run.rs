@@ -4,29 +4,29 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::{CoreId, LeaderEpoch, Offset, PartitionKey, ProducerEpoch, ProducerId};
-use engine::io::{BLOCK, IO_BYTES_MAX};
-use engine::partition::HostedPartition;
-use engine::record::{BatchBuilder, BatchHeader, Codec, EndMarker};
-use engine::shard::{AppendError, Appended, FetchError, Marker, Shard, ShardSettings, TruncateError};
+use base::io::{BLOCK, IO_BYTES_MAX};
+use base::record::{BatchBuilder, BatchHeader, Codec, EndMarker};
+use base::{CoreId, LeaderEpoch, Offset, PartitionKey, ProducerEpoch, ProducerId};
+use sim_machine::disk::SimDisk;
+use sim_machine::faults::CrashPoint;
+use sim_machine::joined;
+use sim_machine::random::Random;
+use sim_machine::start::recover_each;
+use sim_machine::world::World;
+use storage::partition::HostedPartition;
+use storage::shard::{AppendError, Appended, FetchError, Marker, Shard, ShardSettings, TruncateError};
 
 use super::consumer;
 use super::disk_faults::{DiskFaultEvent, is_lasting};
 use super::model::{AcceptedBatch, BatchRole, Model};
 use super::partitions::{PARTITIONS, key_of, settings};
 use super::plan::{Act, PRODUCERS, Plan};
-use crate::disk::SimDisk;
-use crate::faults::CrashPoint;
-use crate::joined;
-use crate::random::Random;
 use crate::run::Outcome;
 use crate::run::backlog::{BacklogPlan, check_limit};
 use crate::run::durability::awaits_checkpoint;
 use crate::run::keep::ActSelection;
 use crate::run::plan::StopKind;
 use crate::run::story::Story;
-use crate::start::recover_each;
-use crate::world::World;
 
 const POOL_BYTES: usize = 16 * IO_BYTES_MAX;
 

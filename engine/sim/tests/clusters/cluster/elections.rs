@@ -1,6 +1,6 @@
 //! Who leads, and who is in sync, while brokers fail in the moments that are hard to meet.
 
-use engine::io::DiskOp;
+use base::io::DiskOp;
 
 use super::*;
 

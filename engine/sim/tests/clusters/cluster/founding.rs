@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use engine::io::DiskOp;
-use sim::Universe;
+use base::io::DiskOp;
+use sim_machine::Universe;
 use wire::ErrorCode;
 
 use super::{BROKERS, Cluster, SETTLED, WHOLE, id};

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::base::{Offset, PartitionKey, ProducerEpoch, ProducerId};
-use engine::io::{Disk, FileName};
+use base::io::{Disk, FileName};
+use base::record::{BatchBuilder, BatchHeader, Codec};
+use base::{Offset, PartitionKey, ProducerEpoch, ProducerId};
 use engine::node::Core;
-use engine::record::{BatchBuilder, BatchHeader, Codec};
 use sim::node::Connection;
-use sim::runtime::SimRuntime;
+use sim_machine::runtime::SimRuntime;
 use wire::create_topics::{Topic, TopicConfig};
-use wire::{ErrorCode, List, Message, Reader, Records};
 use wire::{
-    elect_leaders, end_txn, find_coordinator, init_producer_id, offset_commit, offset_fetch, produce,
+    ErrorCode, List, Message, Reader, Records, elect_leaders, end_txn, find_coordinator, init_producer_id,
+    offset_commit, offset_fetch, produce,
 };
 
 use crate::cluster::{BROKERS, Cluster};

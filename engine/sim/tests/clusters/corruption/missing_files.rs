@@ -1,10 +1,10 @@
 //! A replica that lacks files is copied again before it counts as in sync, and an only copy waits for its files.
 
-use engine::base::{Site, decide};
-use engine::io::{Disk, FileName};
-use engine::journal::file_name;
-use engine::shard::Checkpoint;
+use base::io::{Disk, FileName};
+use base::{Site, decide};
 use sim::SimNode;
+use storage::journal::file_name;
+use storage::shard::Checkpoint;
 use wire::create_topics::{Topic, TopicConfig};
 use wire::{ErrorCode, Message, Reader, elect_leaders, list_offsets};
 

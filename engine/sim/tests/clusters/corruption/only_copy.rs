@@ -1,7 +1,7 @@
 //! A partition's only complete copy waits for the operator, while the broker's replicated partitions heal.
 
-use engine::io::{BLOCK, FileName};
-use sim::World;
+use base::io::{BLOCK, FileName};
+use sim_machine::World;
 use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};
 use wire::{ErrorCode, elect_leaders};
 

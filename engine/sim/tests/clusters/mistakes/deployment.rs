@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use sim::SimNode;
 use sim::node::{setup, with_log_dirs};
-use sim::world::TaskHandle;
-use sim::{DiskSnapshot, Net, SimNode, World};
+use sim_machine::world::TaskHandle;
+use sim_machine::{DiskSnapshot, Net, World};
 use uuid::Uuid;
 
 use crate::cluster::{Cluster, id};
@@ -141,7 +142,7 @@ impl Deployment {
         with_log_dirs(&mut setup, &world, &layout.disks_of(machine));
         let (voters, mut peers) = (layout.machines_with("controller"), self.cluster.peers_of(machine));
         let others = voters.iter().filter(|voter| **voter != machine);
-        peers.brokers = others.map(|&voter| (engine::base::NodeId(id(voter)), Net::address(voter))).collect();
+        peers.brokers = others.map(|&voter| (base::NodeId(id(voter)), Net::address(voter))).collect();
         (peers.is_listed_voter, peers.bootstrap) = (voters.contains(&machine), Vec::new());
         universe.machine(machine).start(async move {
             match layout.is_standalone() {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::base::{Site, decide};
-use sim::universe::current_step;
+use base::{Site, decide};
+use sim_machine::universe::current_step;
 
 use super::deployment::{AFFECTED, Backup, Deployment, Layout, Stop};
 use super::ledger::{Ledger, TOPICS};

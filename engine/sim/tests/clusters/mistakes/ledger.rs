@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::metadata::PartitionState;
-use engine::record::{BatchBuilder, BatchHeader, Codec, Records as Walk, payload};
-use engine::txn::ProducerIdAndEpoch;
+use base::record::{BatchBuilder, BatchHeader, Codec, Records as Walk, payload};
+use coordinator::txn::ProducerIdAndEpoch;
+use metadata::PartitionState;
 use sim::node::Connection;
 use wire::create_topics::{ReplicaAssignment, Topic, TopicConfig};
 use wire::{ErrorCode, List, Message, Reader, Records, fetch, produce};

@@ -1,10 +1,10 @@
 //! Instead of undoing a mistake, the operator runs `ringlog log salvage`.
 
-use engine::base::NodeId;
-use engine::metadata::{METADATA_DIRECTORY, StoredMetadata};
-use engine::shard::{SalvageReplica, SalvagedPartition, salvage_directory};
-use sim::World;
+use base::NodeId;
+use metadata::{METADATA_DIRECTORY, StoredMetadata};
 use sim::node::POOL_BYTES;
+use sim_machine::World;
+use storage::shard::{SalvageReplica, SalvagedPartition, salvage_directory};
 
 use super::deployment::{AFFECTED, Deployment, Stop};
 use super::history::History;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use engine::config::TopicSettings;
-use engine::shard::{Shard, ShardSettings, ShardStats};
-use sim::{SimDisk, World, WriteCap};
+use ::storage::shard::{Shard, ShardSettings, ShardStats};
+use metadata::config::TopicSettings;
+use sim_machine::script::{append, batch, hosted, journals, key, produce};
+use sim_machine::{SimDisk, World, WriteCap, script as storage};
 
 use super::{SECOND, force};
-use crate::storage::{self, append, batch, hosted, journals, key, produce};
 
 const CAP: u64 = 10_000_000;
 const BATCH_BYTES: usize = 16 * 1024;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use engine::base::{Offset, Site};
-use engine::io::{DiskOp, FileName};
-use sim::World;
-use sim::world::both;
+use base::io::{DiskOp, FileName};
+use base::{Offset, Site};
+use sim_machine::World;
+use sim_machine::script::{key, read_all};
+use sim_machine::world::both;
 
 use super::{SECOND, assert_no_backlog_on_disk, check, crashed_with_backlog, force, open, send};
-use crate::storage::{key, read_all};
 
 #[test]
 fn power_loss_at_any_step_of_a_backfill_loses_nothing() {

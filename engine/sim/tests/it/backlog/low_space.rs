@@ -1,8 +1,9 @@
 //! A broker whose shards all have a backlog on one nearly full disk.
 
-use engine::base::Site;
+use base::Site;
+use sim::SimNode;
 use sim::node::setup;
-use sim::{SimNode, World};
+use sim_machine::World;
 use wire::ErrorCode;
 
 use super::{ACCUMULATE, SECOND, force};

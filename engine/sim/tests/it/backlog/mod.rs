@@ -7,14 +7,13 @@ mod low_space;
 use std::ops::Range;
 use std::time::Duration;
 
-use engine::base::{LeaderEpoch, Offset, Site, decide};
-use engine::config::TopicSettings;
-use engine::io::{Disk, FileName, Open};
-use engine::record::HEADER_BYTES;
-use engine::shard::{Shard, ShardSettings, SpaceLimits};
-use sim::{SimDisk, World};
-
-use crate::storage::{self, batch, hosted, journals, key, produce, read_all};
+use ::storage::shard::{Shard, ShardSettings, SpaceLimits};
+use base::io::{Disk, FileName, Open};
+use base::record::HEADER_BYTES;
+use base::{LeaderEpoch, Offset, Site, decide};
+use metadata::config::TopicSettings;
+use sim_machine::script::{batch, hosted, journals, key, produce, read_all};
+use sim_machine::{SimDisk, World, script as storage};
 
 const PARTITIONS: i32 = 2;
 const SECOND: Duration = Duration::from_secs(1);

@@ -1,12 +1,12 @@
 //! Checkpoints: the seeds are those that a shard leaves on a simulated disk.
 
+use base::io::{Disk, FileName};
+use base::{CoreId, LeaderEpoch, PartitionKey, TopicId};
 use bolero::check;
-use engine::base::{CoreId, LeaderEpoch, PartitionKey, TopicId};
-use engine::config::TopicSettings;
-use engine::io::{Disk, FileName};
-use engine::partition::HostedPartition;
-use engine::shard::{Checkpoint, ShardSettings};
-use sim::{World, recover};
+use metadata::config::TopicSettings;
+use sim_machine::{World, recover};
+use storage::partition::HostedPartition;
+use storage::shard::{Checkpoint, ShardSettings};
 use uuid::Uuid;
 
 use crate::fuzz::{BRIEF, Input, batches};

@@ -2,13 +2,13 @@
 
 use std::hint::black_box;
 
+use base::record::BatchHeader;
+use base::{LeaderEpoch, Offset, PartitionKey, TopicId, WallMs};
 use bolero::check;
-use engine::base::{LeaderEpoch, Offset, PartitionKey, TopicId, WallMs};
-use engine::journal::{
+use storage::journal::{
     BatchPlacement, ENTRY_BYTES, EntryHeader, EntryKind, FRAME_HEADER_BYTES, FileHeader, FrameBuilder,
     FrameHeader, FrameView, file_number,
 };
-use engine::record::BatchHeader;
 
 use crate::fuzz::{BRIEF, Input, batches};
 

@@ -2,13 +2,13 @@
 
 use std::hint::black_box;
 
+use base::record::BatchHeader;
+use base::{LeaderEpoch, Offset, PartitionKey, TopicId, WallMs};
 use bolero::check;
-use engine::base::{LeaderEpoch, Offset, PartitionKey, TopicId, WallMs};
-use engine::log::cleaner::Swap;
-use engine::log::index::{Entry, OffsetEntry, SearchStep, TimeEntry, TimestampOffset};
-use engine::log::names::{SegmentFile, decode_partition_metadata, decode_uuid, encode_partition_metadata};
-use engine::log::{IndexSearch, LeaderEpochs, ProducerTable, Segment};
-use engine::record::BatchHeader;
+use storage::log::cleaner::Swap;
+use storage::log::index::{Entry, OffsetEntry, SearchStep, TimeEntry, TimestampOffset};
+use storage::log::names::{SegmentFile, decode_partition_metadata, decode_uuid, encode_partition_metadata};
+use storage::log::{IndexSearch, LeaderEpochs, ProducerTable, Segment};
 
 use crate::fuzz::{BRIEF, Input, batches, mend_crc};
 

@@ -1,9 +1,9 @@
 //! The metadata log and its snapshots.
 
+use base::{CoreId, LeaderEpoch, NodeId, PartitionKey, ProducerId, TopicId};
 use bolero::check;
-use engine::base::{CoreId, LeaderEpoch, NodeId, PartitionKey, ProducerId, TopicId};
-use engine::metadata::storage::{Entry, decode_snapshot, encode_frame, encode_snapshot, scan};
-use engine::metadata::{Broker, ConfigResource, Endpoint, Image, MetadataRecord, PartitionState, Position};
+use metadata::storage::{Entry, decode_snapshot, encode_frame, encode_snapshot, scan};
+use metadata::{Broker, ConfigResource, Endpoint, Image, MetadataRecord, PartitionState, Position};
 use uuid::Uuid;
 
 use crate::fuzz::{BRIEF, Input, mend_crc};

@@ -16,8 +16,8 @@ mod peers;
 mod quorum;
 mod records;
 
+use base::record::{BatchBuilder, Codec};
 use bolero::TypeGenerator;
-use engine::record::{BatchBuilder, Codec};
 use spoil::Edits;
 
 /// Inputs of a target under `cargo test`.
@@ -57,7 +57,7 @@ fn mend_crc(bytes: &mut [u8], at: usize, from: usize) {
 
 /// Sound batches: every codec, with and without a producer, one record and many.
 fn batches() -> Vec<Vec<u8>> {
-    use engine::base::{ProducerEpoch, ProducerId};
+    use base::{ProducerEpoch, ProducerId};
     let codecs = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
     let mut sound = Vec::new();
     for (i, codec) in codecs.into_iter().cycle().take(10).enumerate() {
@@ -77,8 +77,8 @@ fn batches() -> Vec<Vec<u8>> {
 
 /// Makes a batch's length and checksum match its bytes.
 fn mend_batch(batch: &mut [u8]) {
-    if batch.len() >= engine::record::HEADER_BYTES {
-        let length = (batch.len() - engine::record::LOG_OVERHEAD) as i32;
+    if batch.len() >= base::record::HEADER_BYTES {
+        let length = (batch.len() - base::record::LOG_OVERHEAD) as i32;
         batch[8..12].copy_from_slice(&length.to_be_bytes());
         batch[16] = 2;
         mend_crc(batch, 17, 21);

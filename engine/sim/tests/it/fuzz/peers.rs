@@ -1,8 +1,8 @@
 //! What anybody may send to the port for brokers, and what answers there.
 
+use base::{CoreId, NodeId};
 use bolero::check;
-use engine::base::{CoreId, NodeId};
-use engine::peer::{
+use cluster::peer::{
     DialTarget, HandshakeOutcome, InboundHandshake, LocalBroker, OutboundHandshake, PartHeader, PeerFrame,
     Secret,
 };

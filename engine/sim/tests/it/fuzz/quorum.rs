@@ -1,10 +1,10 @@
 //! What voters say to each other.
 
+use ::metadata::storage::encode_snapshot;
+use ::metadata::{EncodedEntry, Image, Position, encode_records};
+use base::VoterId;
 use bolero::check;
-use engine::base::VoterId;
-use engine::metadata::storage::encode_snapshot;
-use engine::metadata::{EncodedEntry, Image, Position, encode_records};
-use engine::quorum::{ElectionKind, RaftMessage, RaftMessageBody};
+use cluster::quorum::{ElectionKind, RaftMessage, RaftMessageBody};
 
 use crate::fuzz::{BRIEF, Input, metadata};
 

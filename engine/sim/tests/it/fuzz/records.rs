@@ -2,15 +2,15 @@
 
 use std::hint::black_box;
 
-use bolero::{TypeGenerator, check};
-use engine::base::{Offset, WallMs};
-use engine::log::ProducerTable;
-use engine::log::cleaner::{BatchRetention, OffsetMap, OffsetMapBuilder, RecordFilter, Round};
-use engine::log::scan::{Budget, ExpectedBatch, HeaderScanner, Step, locate, whole_batches};
-use engine::record::{
+use base::record::{
     BatchHeader, Codec, Limits, Records, TimestampType, compress, crc_matches, inflate, payload,
     stamp_append_time, validate,
 };
+use base::{Offset, WallMs};
+use bolero::{TypeGenerator, check};
+use storage::log::ProducerTable;
+use storage::log::cleaner::{BatchRetention, OffsetMap, OffsetMapBuilder, RecordFilter, Round};
+use storage::log::scan::{Budget, ExpectedBatch, HeaderScanner, Step, locate, whole_batches};
 
 use crate::fuzz::spoil::Edits;
 use crate::fuzz::{BRIEF, Input, batches, mend_batch};

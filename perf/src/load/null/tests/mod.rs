@@ -8,9 +8,7 @@ mod topics;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use engine::record::Codec;
-
-use engine::record::BatchHeader;
+use base::record::{BatchHeader, Codec};
 
 use super::super::check::DataCheckCounts;
 use super::super::interval::LatencyKind;

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use engine::record::{BatchBuilder, Codec};
+use base::record::{BatchBuilder, Codec};
+use sim_machine::random::Random;
 use wire::{
     ErrorCode, List, Message, Reader, Records, alter_share_group_offsets as alter_share, create_partitions,
     describe_share_group_offsets as describe_share, offset_commit, offset_fetch, produce,
 };
 
 use super::{GROUP, GroupType, TOPIC};
-use crate::random::Random;
 use crate::run::cluster::brokers::Brokers;
 use crate::run::cluster::members::current_coordinator;
 

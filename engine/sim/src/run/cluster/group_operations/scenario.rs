@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use sim_machine::random::Random;
 use wire::create_topics;
 
 use super::client::{GroupClient, RecordPosition};
 use super::member::GroupMember;
 use super::{GROUP, GroupType, HEARTBEAT_MS, SESSION_MS, TOPIC};
-use crate::random::Random;
 use crate::run::cluster::admin::{create, set_group_configs};
 use crate::run::cluster::brokers::Brokers;
 use crate::run::cluster::features::Feature;

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use sim_machine::random::Random;
 use wire::ErrorCode;
 
 use super::member::ShareMember;
 use super::model::{CompletedRequest, Confirmation, SharePartition};
 use super::settings::{GROUP, ShareSettings};
 use crate::node::Connection;
-use crate::random::Random;
 use crate::run::cluster::brokers::{Brokers, id};
 use crate::run::cluster::fetch::decode;
 use crate::run::cluster::history::History;
@@ -334,7 +334,8 @@ impl ShareConsumer {
 
     /// The member's partitions that the broker leads according to its own metadata, which may be stale.
     fn wanted_partitions(&self) -> Vec<(TopicPartition, Rc<SharePartition>)> {
-        let Some(image) = self.brokers.image(self.broker).filter(engine::controller::has_share_groups) else {
+        let Some(image) = self.brokers.image(self.broker).filter(cluster::controller::has_share_groups)
+        else {
             return Vec::new();
         };
         let wanted = |shared: &Rc<SharePartition>| {

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::record::Records;
+use base::record::Records;
+use sim_machine::random::Random;
 use wire::{ErrorCode, Message, Reader, describe_share_group_offsets as describe};
 
 use super::consumer::{ShareConsumer, Subscription};
 use super::member::ShareMember;
 use super::model::{DeliveryModel, SharePartition};
 use super::settings::{DEAD_LETTERS, EXPIRING, GROUP, ShareSettings};
-use crate::random::Random;
 use crate::run::cluster::brokers::Brokers;
 use crate::run::cluster::features::Feature;
 use crate::run::cluster::fetch::split_batches;

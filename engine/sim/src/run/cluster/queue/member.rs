@@ -4,11 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use sim_machine::random::Random;
 use wire::share_group_heartbeat::{Request, Response};
 use wire::{ErrorCode, Message, Reader};
 
 use super::settings::GROUP;
-use crate::random::Random;
 use crate::run::cluster::brokers::Brokers;
 use crate::run::cluster::members::{HEARTBEAT_MS_MAX, LEAVE_EPOCH, current_coordinator};
 use crate::run::topic::CheckResult;

@@ -1,8 +1,8 @@
 //! The share group's settings, and the topics that exist only for it.
 
+use sim_machine::random::Random;
 use wire::create_topics;
 
-use crate::random::Random;
 use crate::run::cluster::admin::{config, create, set_group_configs};
 use crate::run::cluster::brokers::Brokers;
 use crate::run::cluster::fetch::IsolationLevel;

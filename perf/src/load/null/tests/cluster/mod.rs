@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use engine::record::BatchHeader;
+use base::record::BatchHeader;
 use wire::{
     ApiKey, ErrorCode, List, Message, Reader, RequestHeader, ResponseHeader, Segment, Writer, fetch,
     init_producer_id, metadata, produce,

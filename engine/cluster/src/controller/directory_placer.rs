@@ -1,0 +1,93 @@
+//! Chooses the log directory of each new replica on a broker that has several.
+//!
+//! A topic is spread evenly over the usable directories and their cores, so that one busy topic loads every disk. Ties
+//! go to the directory with the fewest replicas, which gradually fills a newly added disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::{CoreId, NodeId, TopicId};
+use metadata::{BrokerDirectory, DirectoryHealth, Image, METADATA_DIRECTORY, MetadataRecord};
+use uuid::Uuid;
+
+use super::is_directory_cordoned;
+
+/// Gives each added replica a directory, and forgets those of removed replicas. Call it on all records before proposing
+/// them. A second call changes nothing.
+pub fn assign_directories(image: &Image, records: &mut [MetadataRecord]) {
+    let mut placer = DirectoryPlacer::new(image);
+    for record in records {
+        let (MetadataRecord::PartitionCreated { key, state }
+        | MetadataRecord::PartitionChanged { key, state }) = record
+        else {
+            continue;
+        };
+        state.directories.retain(|replica| state.replicas.contains(&replica.node));
+        let is_added = |node: &NodeId| {
+            !image.directories(*node).is_empty()
+                && state.directory_entry(*node).is_none()
+                && image.partition(*key).is_none_or(|old| !old.replicas.contains(node))
+        };
+        let added: Vec<NodeId> = state.replicas.iter().copied().filter(is_added).collect();
+        for node in added {
+            state.set_directory(node, placer.place(node, key.topic, state.core), 0);
+        }
+    }
+}
+
+/// Places the replicas of one metadata change.
+pub(super) struct DirectoryPlacer<'a> {
+    image: &'a Image,
+    /// The topics and brokers whose existing replicas are included in `by_topic`.
+    counted: BTreeSet<(TopicId, NodeId)>,
+    /// A topic's replicas on each core of a directory.
+    by_topic: BTreeMap<(TopicId, NodeId, Uuid), Vec<usize>>,
+    added: BTreeMap<(NodeId, Uuid), usize>,
+}
+
+impl<'a> DirectoryPlacer<'a> {
+    pub(super) fn new(image: &'a Image) -> Self {
+        DirectoryPlacer { image, counted: BTreeSet::new(), by_topic: BTreeMap::new(), added: BTreeMap::new() }
+    }
+
+    /// Chooses the directory on `node` for a replica of `topic` with the partition core number `core`.
+    pub(super) fn place(&mut self, node: NodeId, topic: TopicId, core: CoreId) -> Uuid {
+        let image = self.image;
+        if self.counted.insert((topic, node)) {
+            let partitions = image.topic_by_id(topic).into_iter().flat_map(|topic| &topic.partitions);
+            for state in partitions.filter(|state| state.replicas.contains(&node)) {
+                if let Some(directory) = image.replica_directory(node, state) {
+                    self.count(node, topic, directory, state.core);
+                }
+            }
+        }
+        let rank = |directory: &&BrokerDirectory| {
+            let of_topic = self.by_topic.get(&(topic, node, directory.id));
+            let added = self.added.get(&(node, directory.id)).unwrap_or(&0);
+            (
+                directory.is_metadata_only,
+                is_directory_cordoned(image, node, &directory.path),
+                directory.health,
+                of_topic.map_or(0, |cores| cores.iter().sum::<usize>()),
+                of_topic.map_or(0, |cores| cores[usize::from(core.0) % cores.len()]),
+                image.share(node).map_or(0, |share| share.in_directory(directory.id)) + added,
+            )
+        };
+        let online = image
+            .directories(node)
+            .iter()
+            .filter(|dir| dir.cores > 0 && dir.health != DirectoryHealth::Offline);
+        let Some(directory) = online.min_by_key(rank) else { return METADATA_DIRECTORY };
+        self.count(node, topic, directory, core);
+        *self.added.entry((node, directory.id)).or_default() += 1;
+        directory.id
+    }
+
+    fn count(&mut self, node: NodeId, topic: TopicId, directory: &BrokerDirectory, core: CoreId) {
+        let cores = self
+            .by_topic
+            .entry((topic, node, directory.id))
+            .or_insert_with(|| vec![0; directory.cores.into()]);
+        let index = usize::from(core.0) % cores.len();
+        cores[index] += 1;
+    }
+}

@@ -1,0 +1,33 @@
+//! Decides whether a log may be the last copy of acknowledged records.
+//!
+//! An ordinary failover elects a running ISR member, which has them all. An unclean election gives some up. An election
+//! is *doubtful* if no majority of the replicas vouches for the winner, which may have lost records without noticing.
+
+use base::LeaderEpoch;
+use metadata::{Image, PartitionState};
+
+use super::lost_quorum::spans_quorum_recovery;
+use super::version::has_recovery_records;
+
+/// Records that the current leader epoch begins with a doubtful election.
+pub(super) fn mark_doubtful(image: &Image, state: &mut PartitionState) {
+    if has_recovery_records(image) {
+        state.doubtful_epoch = Some(state.leader_epoch);
+    }
+}
+
+/// Whether the leader may lack acknowledged records of a log whose last record has `last_epoch`.
+#[must_use]
+pub fn leader_may_lack(state: &PartitionState, last_epoch: LeaderEpoch) -> bool {
+    state.last_risky_election() > Some(last_epoch)
+        || last_epoch > state.leader_epoch
+        || spans_quorum_recovery(last_epoch, state.leader_epoch)
+}
+
+/// Whether the records that a follower is told to truncate may have been acknowledged.
+#[must_use]
+pub fn may_truncate_acknowledged(image: &Image, state: &PartitionState, last_epoch: LeaderEpoch) -> bool {
+    // Older metadata versions do not record doubtful elections, but each one follows an epoch without a leader.
+    let skips_epoch = state.leader_epoch.0.saturating_sub(last_epoch.0) > 1;
+    leader_may_lack(state, last_epoch) || !has_recovery_records(image) && skips_epoch
+}

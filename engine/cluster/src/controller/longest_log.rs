@@ -1,0 +1,199 @@
+//! Elections for leaderless partitions, which compare the logs of the replicas.
+//!
+//! After an outage, membership in the ISR proves little: a broker can return with a truncated journal or a restored
+//! directory without knowing it. The candidates are the ISR, the ELR and the last known ELR. Each of them once had
+//! every committed record, so the greatest (last epoch, log end) among them has those records if any of them does. That
+//! does not hold for other replicas, whose logs may end with uncommitted records of a later epoch.
+
+use std::cmp::Reverse;
+
+use base::{LeaderEpoch, NodeId, Offset, PartitionKey};
+use metadata::{Image, MetadataRecord, PartitionState};
+
+use super::eligible::demote;
+use super::last_copy::mark_doubtful;
+use super::maintenance::is_in_maintenance;
+use super::membership::{PARTITIONS_AT_ONCE, next_state};
+
+/// A replica's description of its log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LogReport {
+    /// The latest leader epoch that the replica knows.
+    pub leader_epoch: LeaderEpoch,
+    /// The epoch of its last record, or −1 if it holds none.
+    pub last_epoch: LeaderEpoch,
+    /// The log end offset.
+    pub log_end: Offset,
+    /// The high watermark, including one stored before a restart.
+    pub high_watermark: Offset,
+    /// Whether the log accepts appends.
+    pub is_writable: bool,
+}
+
+impl LogReport {
+    /// The report of a replica that lacks files. It ends below its own high watermark, so no release elects it.
+    #[must_use]
+    pub fn incomplete(leader_epoch: LeaderEpoch, high_watermark: Offset) -> LogReport {
+        let (last_epoch, high_watermark) = (LeaderEpoch(-1), high_watermark.max(Offset(1)));
+        LogReport { leader_epoch, last_epoch, log_end: Offset::ZERO, high_watermark, is_writable: false }
+    }
+
+    /// Whether this log is intact and has committed the offsets below `end`.
+    #[must_use]
+    pub fn has_committed(&self, end: Offset) -> bool {
+        self.is_writable && self.high_watermark >= end
+    }
+
+    fn position(&self) -> (LeaderEpoch, Offset) {
+        (self.last_epoch, self.log_end)
+    }
+
+    fn lacks_committed_of(&self, other: &LogReport) -> bool {
+        self.log_end < other.high_watermark && (other.last_epoch.0 < 0 || self.last_epoch <= other.last_epoch)
+    }
+
+    /// Whether `other` has deleted every offset at which this log has a record.
+    fn is_deleted_by(&self, other: &LogReport) -> bool {
+        other.last_epoch.0 < 0 && self.last_epoch.0 >= 0 && self.log_end <= other.log_end
+    }
+
+    fn extends(&self, other: &LogReport) -> bool {
+        self.log_end > other.log_end && (other.last_epoch.0 < 0 || self.last_epoch == other.last_epoch)
+    }
+}
+
+/// What the active controller knows about the replicas of one partition.
+#[derive(Clone, Copy)]
+pub struct ElectionInput<'a> {
+    /// A replica's report, if it sent one.
+    pub report: &'a dyn Fn(NodeId) -> Option<LogReport>,
+    /// Whether a broker is connected and able to write. It may not have registered yet.
+    pub is_connected: &'a dyn Fn(NodeId) -> bool,
+    /// Whether a broker is registered, reachable and able to write.
+    pub may_lead: &'a dyn Fn(NodeId) -> bool,
+    /// Whether the wait for absent replicas is over.
+    pub is_overdue: bool,
+}
+
+/// The leaderless partitions for which enough candidates are available to hold an election.
+#[must_use]
+pub fn pending_elections(image: &Image, may_lead: impl Fn(NodeId) -> bool) -> Vec<PartitionKey> {
+    let partitions = image.unled_topics().flat_map(|topic| topic.keyed());
+    let pending = partitions.filter(|(_, state)| {
+        is_leaderless(image, state)
+            && has_candidates(image, state, |node| may_lead(node) && !image.is_directory_offline(node, state))
+    });
+    pending.map(|(key, _)| key).take(PARTITIONS_AT_ONCE).collect()
+}
+
+pub(super) fn is_leaderless(image: &Image, state: &PartitionState) -> bool {
+    state.leader.is_none_or(|leader| !image.is_live(leader))
+}
+
+/// An election needs one member of the ISR or ELR. If both are empty it needs the whole last known ELR, because any one
+/// of those replicas may be the only one that lost nothing. Replicas in removed log directories do not count.
+pub(super) fn has_candidates(
+    image: &Image,
+    state: &PartitionState,
+    is_available: impl Fn(NodeId) -> bool,
+) -> bool {
+    let exists = |node: &NodeId| !image.is_directory_removed(*node, state);
+    if state.eligible().any(|node| exists(&node)) {
+        return state.eligible().any(is_available);
+    }
+    state.last_known_elr.iter().any(exists)
+        && state.last_known_elr.iter().copied().filter(exists).all(is_available)
+}
+
+/// Elects a leader, or demotes candidates that provably lack committed records. `None` means that the election must
+/// wait.
+#[must_use]
+pub fn elect_longest_log(
+    image: &Image,
+    key: PartitionKey,
+    input: ElectionInput<'_>,
+) -> Option<MetadataRecord> {
+    let old = image.partition(key).filter(|old| is_leaderless(image, old))?;
+    // A replica with older metadata may still follow the previous leader, or be unaware of an unclean election.
+    let report = |node| (input.report)(node).filter(|report| report.leader_epoch >= old.leader_epoch);
+    let has_directory = |node| !image.is_directory_offline(node, old);
+    let is_available = |node| (input.may_lead)(node) && has_directory(node) && report(node).is_some();
+    let mut reports: Vec<_> = old.replicas.iter().filter_map(|&node| Some((node, report(node)?))).collect();
+    // An out-of-sync log may still hold a history that an unclean election abandoned.
+    reports.retain(|(node, log)| is_candidate(old, *node) || Some(log.last_epoch) >= old.unclean_epoch);
+    let (short, mut complete): (Vec<_>, Vec<_>) = reports
+        .iter()
+        .copied()
+        .partition(|(_, log)| reports.iter().any(|(_, other)| log.lacks_committed_of(other)));
+    complete.retain(|(node, _)| is_available(*node));
+    let mut known = old.clone();
+    short.iter().for_each(|(node, _)| demote(image, &mut known, *node));
+    if !has_candidates(image, &known, is_available) {
+        let state = next_state(&known, known.isr.clone(), None);
+        return (known != *old).then_some(MetadataRecord::PartitionChanged { key, state });
+    }
+
+    let trusted = complete.iter().filter(|(node, _)| known.is_eligible(*node)).count();
+    // A majority includes an intact log unless most replicas are corrupt. A partition that still names its fenced
+    // leader has no restarted replica in its ISR.
+    let is_certain = 2 * trusted > old.replicas.len() || old.leader.is_some();
+    // If the candidates may be incomplete, an out-of-sync replica may be the only one with some committed records.
+    let awaits_all = trusted == 0 || !short.is_empty();
+    let is_awaited = |node| {
+        (input.is_connected)(node) && has_directory(node)
+            || !is_certain && (is_candidate(&known, node) || awaits_all)
+    };
+    if !input.is_overdue && old.replicas.iter().any(|&node| !is_available(node) && is_awaited(node)) {
+        return None;
+    }
+
+    complete.sort_by_key(|(node, _)| is_in_maintenance(image, *node));
+    let (leader, log) = choose(&known, &complete, trusted > 0)?;
+    // Missing files may return, so they are no reason to fall back to an out-of-sync replica.
+    let lacks_files = |log: &LogReport| *log == LogReport::incomplete(log.leader_epoch, log.high_watermark);
+    if short.iter().any(|(_, log)| lacks_files(log))
+        && !complete.iter().any(|(node, _)| is_candidate(&known, *node))
+    {
+        return None;
+    }
+    // Quarantined followers accept their leader's log as complete, so a quarantined leader would hide the loss.
+    if trusted == 0 && reports.iter().all(|(node, log)| !log.is_writable || !is_candidate(&known, *node)) {
+        return None;
+    }
+    // The others rejoin the ISR once the leader has checked their logs.
+    let in_sync = complete.iter().filter(|(node, other)| {
+        *node == leader || known.isr.contains(node) && other.is_writable && other.position() == log.position()
+    });
+    let mut state = next_state(&known, in_sync.map(|(node, _)| *node).collect(), Some(leader));
+    if !is_certain {
+        mark_doubtful(image, &mut state);
+    }
+    Some(MetadataRecord::PartitionChanged { key, state })
+}
+
+fn is_candidate(state: &PartitionState, node: NodeId) -> bool {
+    state.is_eligible(node) || state.last_known_elr.contains(&node)
+}
+
+/// The best of `logs`, or the first of equal ones. Another replica replaces the best candidate only if every
+/// candidate may have lost records and that replica's log contains the candidate's. `has_trusted` says whether some
+/// candidate is known to have every committed record.
+fn choose(
+    state: &PartitionState,
+    logs: &[(NodeId, LogReport)],
+    has_trusted: bool,
+) -> Option<(NodeId, LogReport)> {
+    let rank = |&(node, log): &(NodeId, LogReport)| {
+        // An emptied log has no last epoch, and would otherwise lose to a replica that missed the deletion.
+        let mut eligible = logs.iter().filter(|(other, _)| state.is_eligible(*other));
+        let is_obsolete = !state.is_eligible(node) && eligible.any(|(_, other)| log.is_deleted_by(other));
+        let in_isr = state.isr.contains(&node);
+        (is_obsolete, Reverse((log.position(), log.is_writable, in_isr, state.is_eligible(node))))
+    };
+    let candidate = logs.iter().copied().filter(|(node, _)| is_candidate(state, *node)).min_by_key(rank);
+    if has_trusted {
+        return candidate;
+    }
+    let longer = logs.iter().copied().filter(|(_, log)| candidate.is_none_or(|(_, best)| log.extends(&best)));
+    longer.min_by_key(rank).or(candidate)
+}

@@ -1,0 +1,48 @@
+//! Takes a corrupt replica out of service so that it can be rebuilt from an intact one.
+
+use base::{LeaderEpoch, NodeId, PartitionKey};
+use metadata::{Image, MetadataRecord};
+
+use super::eligible::exclude;
+use super::membership::next_state;
+
+/// A corrupt replica and the intact replica that is the source of its rebuild.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReplicaRebuild {
+    /// The partition.
+    pub key: PartitionKey,
+    /// The leader epoch in which the source was verified.
+    pub epoch: LeaderEpoch,
+    /// The broker that will discard its log.
+    pub corrupt: NodeId,
+    /// The broker whose log is intact.
+    pub source: NodeId,
+}
+
+impl ReplicaRebuild {
+    /// The leader epoch after the change. It rises even if the leader stays, so that the leader forgets the corrupt
+    /// replica's log end, and ISR changes in flight are rejected.
+    #[must_use]
+    pub fn next_epoch(&self) -> LeaderEpoch {
+        LeaderEpoch(self.epoch.0 + 1)
+    }
+
+    /// The change after which the source leads and the corrupt replica cannot be elected. `None` if the rebuild must
+    /// wait.
+    #[must_use]
+    pub fn record(&self, image: &Image, min_insync_replicas: usize) -> Option<MetadataRecord> {
+        let old = image.partition(self.key).filter(|old| old.leader_epoch == self.epoch)?;
+        let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&node| node != self.corrupt).collect();
+        // A corrupt follower blocks no consumer, so it waits for absent replicas rather than stop the producers.
+        let required = min_insync_replicas.min(old.replication_factor() - 1).min(old.isr.len());
+        let follower_may_leave = old.leader == Some(self.source) && isr.len() >= required;
+        let may_leave = old.leader == Some(self.corrupt) || follower_may_leave;
+        if !may_leave || !isr.contains(&self.source) || !image.is_replica_online(self.source, old) {
+            return None;
+        }
+        let mut state = next_state(old, isr, Some(self.source));
+        exclude(&mut state, self.corrupt);
+        state.leader_epoch = self.next_epoch();
+        Some(MetadataRecord::PartitionChanged { key: self.key, state })
+    }
+}

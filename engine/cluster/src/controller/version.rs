@@ -1,0 +1,87 @@
+//! The metadata version, which ensures that a new record type is written only once every broker can read it.
+//!
+//! An upgraded cluster keeps writing the old record types, so its brokers can still be downgraded. The first change
+//! that needs a newer type permanently raises the feature `ringlog.metadata.version`. That requires every registered
+//! broker to be reachable and to support the new version.
+
+use base::NodeId;
+use metadata::{ELR_LEVEL, Image, METADATA_VERSION, MetadataRecord, RECOVERY_LEVEL, SHARE_GROUPS_LEVEL};
+
+/// The latest metadata version that this build reads.
+pub const METADATA_VERSION_MAX: u8 = RECOVERY_LEVEL;
+
+/// The cluster's metadata version.
+#[must_use]
+pub fn metadata_version(image: &Image) -> u16 {
+    image.feature(METADATA_VERSION).unwrap_or(1)
+}
+
+/// Whether every broker supports share groups, streams groups and client telemetry. A single broker always does,
+/// although it raises its metadata version only when a record requires that.
+#[must_use]
+pub fn has_share_groups(image: &Image) -> bool {
+    metadata_version(image) >= SHARE_GROUPS_LEVEL.into() || image.brokers().len() <= 1
+}
+
+pub(super) fn has_elr(image: &Image) -> bool {
+    metadata_version(image) >= ELR_LEVEL.into()
+}
+
+pub(super) fn has_recovery_records(image: &Image) -> bool {
+    metadata_version(image) >= RECOVERY_LEVEL.into()
+}
+
+/// The record that raises the metadata version to `level`, if the current version is lower. [`required_upgrade`] checks
+/// that all brokers support `level`.
+#[must_use]
+pub fn upgrade_record(image: &Image, level: u8) -> Option<MetadataRecord> {
+    let level = u16::from(level);
+    (level > metadata_version(image))
+        .then(|| MetadataRecord::FeatureSet { name: METADATA_VERSION.to_owned(), level })
+}
+
+/// The metadata version upgrade, if any, that must be written before `records`. `level_of` returns the highest
+/// [version](MetadataRecord::level) that a broker supports, or `None` if the broker is unreachable.
+///
+/// # Errors
+/// Returns the ID of a broker that may be unable to read the records.
+pub fn required_upgrade(
+    image: &Image,
+    records: &[MetadataRecord],
+    level_of: impl Fn(NodeId) -> Option<u8>,
+) -> Result<Option<MetadataRecord>, NodeId> {
+    let needed = records.iter().map(MetadataRecord::level).max().unwrap_or(1);
+    let Some(raised) = upgrade_record(image, needed) else { return Ok(None) };
+    match image.brokers().find(|(node, _)| level_of(*node) < Some(needed)) {
+        Some((node, _)) => Err(node),
+        None => Ok((!records.contains(&raised)).then_some(raised)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{Broker, Endpoint};
+
+    use super::*;
+
+    #[test]
+    fn a_new_record_type_needs_support_from_every_broker_until_the_version_is_raised() {
+        let broker = Broker {
+            rack: None,
+            endpoints: vec![Endpoint { name: "PLAINTEXT".into(), host: "broker".into(), port: 9092 }],
+        };
+        let old = [MetadataRecord::BrokerRegistered { node: NodeId(2), broker }];
+        let new = [MetadataRecord::TokenRemoved { id: "t".to_owned() }];
+        let mut image = Image::default();
+        image.apply(&old[0]).unwrap();
+        assert_eq!(required_upgrade(&image, &old, |_| None), Ok(None));
+        assert_eq!(required_upgrade(&image, &new, |_| None), Err(NodeId(2)));
+        assert_eq!(required_upgrade(&image, &new, |_| Some(1)), Err(NodeId(2)));
+        let raised = required_upgrade(&image, &new, |_| Some(2)).unwrap().unwrap();
+        image.apply(&raised).unwrap();
+        assert_eq!(required_upgrade(&image, &new, |_| None), Ok(None));
+        let upgrade = [upgrade_record(&image, METADATA_VERSION_MAX).unwrap()];
+        assert_eq!(required_upgrade(&image, &upgrade, |_| Some(3)), Err(NodeId(2)));
+        assert_eq!(required_upgrade(&image, &upgrade, |_| Some(METADATA_VERSION_MAX)), Ok(None));
+    }
+}

@@ -1,0 +1,13 @@
+//! The state machines that make several brokers one cluster. The `engine` crate drives them and sends their messages.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | [`quorum`] | the Raft quorum that replicates the metadata log |
+//! | [`controller`] | replica placement, leader elections and reassignments |
+//! | [`replica`] | partition replication: the ISR, the high watermark and log divergence |
+//! | [`peer`] | the handshake and framing of inter-broker connections |
+
+pub mod controller;
+pub mod peer;
+pub mod quorum;
+pub mod replica;

@@ -1,0 +1,87 @@
+//! The progress of one follower replica, as tracked by its leader.
+
+use std::time::Duration;
+
+use base::{CoreId, Instant, NodeId, Offset};
+use uuid::Uuid;
+
+use super::messages::ReplicateMode;
+
+/// An ISR join that takes longer than this is abandoned, because the joining follower holds back the high watermark.
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The leader's view of one follower replica.
+#[derive(Clone, Debug)]
+pub(super) struct Follower {
+    pub(super) node: NodeId,
+    pub(super) core: CoreId,
+    /// The registered incarnation of its broker.
+    pub(super) incarnation: Option<Uuid>,
+    pub(super) attempt: u32,
+    /// The start offset of the next request.
+    pub(super) next: Offset,
+    pub(super) mode: ReplicateMode,
+    /// A probe has confirmed that the follower's log matches, so it will end at `next` once in-flight requests arrive.
+    pub(super) is_matched: bool,
+    /// A probe is in flight. No batches are sent until its response arrives.
+    pub(super) is_probing: bool,
+    /// The follower refused a request and is sent nothing until this time.
+    pub(super) backoff_until: Option<Instant>,
+    /// The length of the most recent backoff.
+    pub(super) backoff: Duration,
+    /// The durable log end offset that the follower reported, or `None` before its first acknowledgement.
+    pub(super) durable_end: Option<Offset>,
+    /// The last time at which the follower had the leader's whole log.
+    pub(super) caught_up_at: Option<Instant>,
+    /// A time and the leader's log end at that time. On reaching the offset, the follower counts as
+    /// caught up as of then.
+    pub(super) catch_up_target: (Instant, Offset),
+    /// When the follower started to join the ISR. While this is set, the high watermark waits for the follower.
+    pub(super) joining_since: Option<Instant>,
+    /// The log start offset and high watermark that were last announced to the follower.
+    pub(super) announced: (Offset, Offset),
+    /// The follower has acknowledged deleting all records below this offset.
+    pub(super) log_start: Offset,
+}
+
+impl Follower {
+    /// Creates the state of a follower that has not been probed yet.
+    pub(super) fn new(
+        (node, core): (NodeId, CoreId),
+        next: Offset,
+        catch_up_target: (Instant, Offset),
+    ) -> Follower {
+        // Seeded from the clock, so that late responses from a removed replica or to an earlier leader
+        // epoch do not match.
+        let attempt = (catch_up_target.0.0 / 1_000_000) as u32;
+        Follower {
+            node,
+            core,
+            incarnation: None,
+            attempt,
+            next,
+            mode: ReplicateMode::Append,
+            is_matched: false,
+            is_probing: false,
+            backoff_until: None,
+            backoff: Duration::ZERO,
+            durable_end: None,
+            caught_up_at: None,
+            catch_up_target,
+            joining_since: None,
+            announced: (Offset::ZERO, Offset::ZERO),
+            log_start: Offset::ZERO,
+        }
+    }
+
+    /// Ignores the responses in flight, and asks the follower where its log ends.
+    pub(super) fn probe_again(&mut self) {
+        self.attempt = self.attempt.wrapping_add(1);
+        (self.is_matched, self.is_probing, self.mode) = (false, false, ReplicateMode::Append);
+    }
+
+    /// Whether the follower was caught up recently enough to continue joining the ISR.
+    pub(super) fn can_join(&self, now: Instant) -> bool {
+        self.caught_up_at.is_some_and(|at| now.since(at) <= JOIN_TIMEOUT)
+    }
+}

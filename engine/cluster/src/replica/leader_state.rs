@@ -1,0 +1,535 @@
+//! [`LeaderState`] tracks the followers of one partition that this broker leads. It does no I/O: from log growth,
+//! follower responses and time it derives the next request for each follower, the high watermark and ISR proposals.
+
+use std::time::Duration;
+
+use base::{Bug, CoreId, Instant, LeaderEpoch, NodeId, Offset, planted};
+use uuid::Uuid;
+
+use super::follower_state::{Follower, JOIN_TIMEOUT};
+use super::messages::{ReplicateMode, ReplicateResult};
+
+/// A follower that was caught up this recently starts to join the ISR, and the high watermark waits for it from then
+/// on. The window exceeds any normal round trip to a follower, including its flush.
+const JOIN_LAG_MAX: Duration = Duration::from_millis(500);
+
+/// Followers with slow disks are removed from the ISR only if at least this many replicas remain.
+const HEALTHY_ISR_MIN: usize = 2;
+
+/// The first delay before a follower that refused a request is probed again. It doubles up to [`BACKOFF_MAX`]. It
+/// starts short because the follower has usually just not received the latest metadata yet.
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+
+/// Describes the next replication request for one follower of a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReplicatePlan {
+    /// The attempt number, which the follower echoes in its response.
+    pub attempt: u32,
+    /// How the follower must prepare its log.
+    pub mode: ReplicateMode,
+    /// The start offset of the request.
+    pub from: Offset,
+    /// Whether to send batches. Otherwise the request is a probe, or only updates the high watermark and log start.
+    pub has_batches: bool,
+}
+
+/// Committed records that a follower has and the leader lacks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MissingRecords {
+    /// The follower that has the records.
+    pub follower: NodeId,
+    /// Where the two logs diverge.
+    pub from: Offset,
+    /// The leader has committed other records at those offsets, so resigning would lose records too.
+    pub is_overwritten: bool,
+}
+
+/// The replication state of a partition that this broker leads.
+#[derive(Clone, Debug)]
+pub struct LeaderState {
+    epoch: LeaderEpoch,
+    leader: NodeId,
+    /// The log end offset when this leader epoch began.
+    epoch_start: Offset,
+    /// After an unclean election, the high watermark may advance to this offset regardless of the ISR size.
+    unclean_end: Offset,
+    /// The ISR as committed in the cluster metadata.
+    isr: Vec<NodeId>,
+    min_isr: usize,
+    /// Replicas outside the ISR can be elected, so the high watermark must not advance.
+    has_elr: bool,
+    missing: Option<MissingRecords>,
+    /// `missing` is being reported to the controller.
+    is_reporting: bool,
+    /// The leader's own log is durable below this offset.
+    durable_end: Offset,
+    /// Records below this offset may be sent to followers, even if the leader is still flushing them.
+    sendable_end: Offset,
+    high_watermark: Offset,
+    followers: Vec<Follower>,
+    /// An ISR proposal is in flight.
+    is_proposing: bool,
+    /// The outcome of the last ISR proposal is unknown, so joining followers may already be in the ISR.
+    is_in_doubt: bool,
+    log_start: Offset,
+    /// The value of `durable_end` at the previous tick.
+    last_tick_end: Offset,
+    /// The log start offset and high watermark to announce to caught-up followers. The others get them with batches.
+    announcement: (Offset, Offset),
+    /// The controller rejected an ISR proposal. Until this time no follower starts to join and nothing is proposed.
+    proposal_backoff_until: Option<Instant>,
+    /// The last tick found no pending work, and no event has arrived since.
+    is_quiesced: bool,
+}
+
+impl LeaderState {
+    /// Starts a leader epoch. `followers` lists the other replicas with their cores, and `durable` is the durable end
+    /// of the local log.
+    #[must_use]
+    pub fn new(
+        (leader, epoch): (NodeId, LeaderEpoch),
+        followers: impl Iterator<Item = (NodeId, CoreId)>,
+        (durable, high_watermark): (Offset, Offset),
+        epoch_start: Offset,
+        now: Instant,
+    ) -> LeaderState {
+        LeaderState {
+            epoch,
+            leader,
+            epoch_start,
+            unclean_end: Offset::ZERO,
+            isr: vec![leader],
+            min_isr: 1,
+            has_elr: false,
+            missing: None,
+            is_reporting: false,
+            durable_end: durable,
+            sendable_end: durable,
+            high_watermark,
+            followers: followers.map(|peer| Follower::new(peer, epoch_start, (now, durable))).collect(),
+            is_proposing: false,
+            is_in_doubt: false,
+            log_start: Offset::ZERO,
+            last_tick_end: Offset::ZERO,
+            announcement: (Offset::ZERO, Offset::ZERO),
+            proposal_backoff_until: None,
+            is_quiesced: true,
+        }
+    }
+
+    /// Records that this leader won an unclean election. Its existing records are committed as soon as they are durable
+    /// locally, even below `min.insync.replicas`, because no other replica's log is authoritative any more.
+    pub fn mark_unclean_election(&mut self) {
+        self.unclean_end = self.epoch_start;
+    }
+
+    /// The leader epoch.
+    #[must_use]
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.epoch
+    }
+
+    /// Must be called before each event. Returns true if the partition was quiesced: the caller must then resume
+    /// ticking it, and its followers count as caught up until now.
+    pub fn wake(&mut self, now: impl FnOnce() -> Instant) -> bool {
+        let was_quiesced = std::mem::take(&mut self.is_quiesced);
+        if was_quiesced {
+            self.note_caught_up(now());
+        }
+        was_quiesced
+    }
+
+    /// Quiesces the partition if every follower is in the ISR, is caught up and has been sent the latest offsets.
+    /// Returns true if so; the partition then needs no ticks until [`LeaderState::wake`] is called.
+    pub fn try_quiesce(&mut self) -> bool {
+        let is_done = |f: &Follower| {
+            let is_busy = f.is_probing || f.backoff_until.is_some() || f.joining_since.is_some();
+            let is_caught_up = f.is_matched
+                && f.next >= self.sendable_end
+                && f.durable_end.is_some_and(|acked| acked >= self.durable_end);
+            self.is_in_sync(f.node)
+                && !is_busy
+                && is_caught_up
+                && f.announced == self.announcement
+                && f.log_start >= self.log_start
+        };
+        let is_announced = self.last_tick_end == self.durable_end
+            && self.announcement == (self.log_start, self.high_watermark);
+        let is_settled = !self.is_proposing && !self.is_in_doubt && self.proposal_backoff_until.is_none();
+        self.is_quiesced = is_settled
+            && is_announced
+            && self.durable_end == self.sendable_end
+            && self.followers.iter().all(is_done);
+        self.is_quiesced
+    }
+
+    /// Applies the ISR from the committed metadata. The high watermark does not advance while the ISR is smaller than
+    /// `min_isr`, which is capped at the number of replicas.
+    pub fn set_isr(&mut self, isr: &[NodeId], min_isr: usize, now: Instant) {
+        self.isr = isr.to_vec();
+        self.min_isr = min_isr.min(self.followers.len() + 1);
+        for follower in &mut self.followers {
+            if isr.contains(&follower.node) {
+                follower.joining_since = None;
+                // Start the lag timer of a member that has not responded yet.
+                follower.caught_up_at.get_or_insert(now);
+            }
+        }
+    }
+
+    /// Sets whether the metadata lists an ELR or last known ELR.
+    pub fn set_has_elr(&mut self, has_elr: bool) {
+        self.has_elr = has_elr;
+    }
+
+    /// Probes followers again whose broker has restarted: they may have lost what they acknowledged.
+    pub fn set_incarnations(&mut self, incarnation: impl Fn(NodeId) -> Option<Uuid>) {
+        for follower in &mut self.followers {
+            let before = std::mem::replace(&mut follower.incarnation, incarnation(follower.node));
+            if before.is_some() && before != follower.incarnation {
+                follower.probe_again();
+            }
+        }
+    }
+
+    /// ISR members whose log has turned out to end below the high watermark.
+    #[must_use]
+    pub fn incomplete(&self) -> Vec<NodeId> {
+        let is_short = |f: &&Follower| {
+            self.is_in_sync(f.node) && f.durable_end.is_some_and(|acked| acked < self.high_watermark)
+        };
+        self.followers.iter().filter(is_short).map(|f| f.node).collect()
+    }
+
+    /// Missing records to report to the controller. After a report, returns `None` until
+    /// [`LeaderState::missing_records_handled`] is called.
+    pub fn take_missing_records(&mut self) -> Option<MissingRecords> {
+        self.missing.filter(|_| !std::mem::replace(&mut self.is_reporting, true))
+    }
+
+    /// Records that the report of missing records has finished and this broker is still the leader. A resignation is
+    /// retried as long as the follower that has those records remains a replica.
+    pub fn missing_records_handled(&mut self) {
+        let is_replica = |node| self.followers.iter().any(|f| f.node == node);
+        self.missing = self.missing.filter(|missing| !missing.is_overwritten && is_replica(missing.follower));
+        self.is_reporting = false;
+    }
+
+    /// Whether this leader must resign. A leader that must resign neither commits records nor changes the ISR.
+    fn must_resign(&self) -> bool {
+        self.missing.is_some_and(|missing| !missing.is_overwritten)
+    }
+
+    /// Records that the local log is durable up to `end` and may be sent to followers up to `sendable_end`.
+    pub fn advance_log_end(&mut self, end: Offset, sendable_end: Offset) {
+        (self.durable_end, self.sendable_end) =
+            (self.durable_end.max(end), self.sendable_end.max(sendable_end));
+    }
+
+    /// Records the leader's log start offset.
+    pub fn set_log_start(&mut self, log_start: Offset) {
+        self.log_start = log_start;
+    }
+
+    /// Whether every follower that is in the ISR or joining it has deleted the records below `log_start`.
+    #[must_use]
+    pub fn has_deleted(&self, log_start: Offset) -> bool {
+        let counts =
+            |follower: &&Follower| follower.joining_since.is_some() || self.is_in_sync(follower.node);
+        self.followers.iter().filter(counts).all(|f| f.log_start >= log_start)
+    }
+
+    /// Every follower, in the ISR or not, has the log below this offset.
+    #[must_use]
+    pub fn replicated_end(&self) -> Offset {
+        self.followers.iter().map(|f| f.durable_end.unwrap_or(Offset::ZERO)).min().unwrap_or(self.durable_end)
+    }
+
+    /// The broker and core of each follower that has a request ready to be sent.
+    pub fn ready_followers(&self) -> impl Iterator<Item = (NodeId, CoreId)> {
+        self.followers
+            .iter()
+            .filter(|follower| self.plan_request(follower).is_some())
+            .map(|f| (f.node, f.core))
+    }
+
+    /// Whether the high watermark waits for a follower, because it is in the ISR or joining it.
+    #[must_use]
+    pub fn waits_for(&self, node: NodeId) -> bool {
+        self.is_in_sync(node) || self.followers.iter().any(|f| f.node == node && f.joining_since.is_some())
+    }
+
+    /// Whether every follower that is in the ISR or joining it has accepted this leader on its current connection. If
+    /// not, one of them may have been elected without this broker's knowledge.
+    #[must_use]
+    pub fn is_leadership_confirmed(&self) -> bool {
+        self.followers.iter().all(|follower| follower.is_matched || !self.waits_for(follower.node))
+    }
+
+    /// The next request to send to a follower, if any.
+    #[must_use]
+    pub fn next_request(&self, node: NodeId) -> Option<ReplicatePlan> {
+        self.followers
+            .iter()
+            .find(|follower| follower.node == node)
+            .and_then(|follower| self.plan_request(follower))
+    }
+
+    fn plan_request(&self, follower: &Follower) -> Option<ReplicatePlan> {
+        let Follower { attempt, mode, next, is_matched, is_probing, .. } = *follower;
+        let is_caught_up = is_matched && next >= self.sendable_end;
+        if is_probing
+            || follower.backoff_until.is_some()
+            || is_caught_up && follower.announced == self.announcement
+        {
+            return None;
+        }
+        let from = if is_matched || mode != ReplicateMode::Append { next } else { self.sendable_end };
+        Some(ReplicatePlan { attempt, mode, from, has_batches: is_matched && !is_caught_up })
+    }
+
+    /// Records that the planned request was sent to a follower. `next` is the offset after its last batch.
+    pub fn record_sent(&mut self, node: NodeId, plan: &ReplicatePlan, next: Offset) {
+        let announcement = self.announcement;
+        let Some(follower) = self.follower(node).filter(|follower| follower.attempt == plan.attempt) else {
+            return;
+        };
+        (follower.next, follower.announced) = (next, announcement);
+        follower.is_probing = !plan.has_batches && !follower.is_matched;
+    }
+
+    /// Replaces the set of followers, given as broker and core. New followers start with a probe.
+    pub fn set_followers(&mut self, replicas: impl Iterator<Item = (NodeId, CoreId)>, now: Instant) {
+        let mut before = std::mem::take(&mut self.followers);
+        for (node, core) in replicas {
+            let known = before.iter().position(|follower| follower.node == node);
+            let known = known.map(|at| before.swap_remove(at));
+            self.followers.push(
+                known.unwrap_or_else(|| {
+                    Follower::new((node, core), self.durable_end, (now, self.durable_end))
+                }),
+            );
+            // The broker may have restarted with a different number of cores.
+            self.set_follower_core(node, core);
+        }
+    }
+
+    /// Records which core hosts a follower, and probes the follower again if it has moved.
+    fn set_follower_core(&mut self, node: NodeId, core: CoreId) {
+        if let Some(follower) = self.follower(node).filter(|follower| follower.core != core) {
+            follower.core = core;
+            self.reprobe((node, core));
+        }
+    }
+
+    /// Probes the follower on this peer core again, because requests in flight to it may have been lost.
+    pub fn reprobe(&mut self, (node, core): (NodeId, CoreId)) {
+        let Some(follower) = self.follower(node).filter(|follower| follower.core == core) else { return };
+        if planted(Bug::ForgetLostCopies) {
+            return;
+        }
+        follower.probe_again();
+    }
+
+    /// Handles a follower's response. `common` maps the follower's last epoch and log end offset to the highest offset
+    /// up to which the two logs may match. `log_start` is the leader's log start offset.
+    pub fn handle_response(
+        &mut self,
+        node: NodeId,
+        (attempt, result): (u32, ReplicateResult),
+        common: impl FnOnce(LeaderEpoch, Offset) -> Option<Offset>,
+        log_start: Offset,
+        now: Instant,
+    ) {
+        let is_current =
+            |follower: &&mut Follower| follower.attempt == attempt || planted(Bug::AcceptStaleResponse);
+        let Some(follower) = self.follower(node).filter(is_current) else { return };
+        match result {
+            ReplicateResult::Appended(end) => {
+                if std::mem::take(&mut follower.is_probing) {
+                    (follower.is_matched, follower.mode, follower.durable_end) =
+                        (true, ReplicateMode::Append, Some(end));
+                }
+                follower.backoff = Duration::ZERO;
+                // Responses within one attempt may arrive out of order.
+                follower.durable_end = follower.durable_end.max(Some(end));
+                follower.log_start = follower.log_start.max(follower.announced.0);
+            }
+            ReplicateResult::Diverged(last, end) => {
+                let was_pipelined = follower.is_matched;
+                follower.probe_again();
+                // The next probe lets the follower truncate, and checks whether the logs match at that offset.
+                let (next, mode) = match common(last, end) {
+                    Some(to) if to >= log_start => (to, ReplicateMode::Truncate),
+                    _ => (log_start, ReplicateMode::Reset),
+                };
+                // Batches in flight may have extended the follower's log since this response. Truncating them would look like
+                // the loss of committed records, so only the response to a probe leads to a truncation.
+                if !was_pipelined {
+                    (follower.next, follower.mode) = (next, mode);
+                }
+                // The follower's disk may have lost records that it had acknowledged.
+                follower.durable_end = follower.durable_end.map(|acked| acked.min(next));
+            }
+            ReplicateResult::Refused | ReplicateResult::Ahead(_) => {
+                follower.probe_again();
+                follower.backoff = (follower.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+                follower.backoff_until = Some(now.after(follower.backoff));
+            }
+        }
+        if let ReplicateResult::Ahead(from) = result
+            && !self.must_resign()
+        {
+            self.missing =
+                Some(MissingRecords { follower: node, from, is_overwritten: self.high_watermark > from });
+        }
+    }
+
+    fn follower(&mut self, node: NodeId) -> Option<&mut Follower> {
+        self.followers.iter_mut().find(|follower| follower.node == node)
+    }
+
+    /// Whether a replica is in the committed ISR.
+    #[must_use]
+    pub fn is_in_sync(&self, node: NodeId) -> bool {
+        self.isr.contains(&node)
+    }
+
+    /// Whether the ISR is smaller than `min.insync.replicas`, which stops the high watermark.
+    #[must_use]
+    pub fn is_under_min_isr(&self) -> bool {
+        self.isr.len() < self.min_isr
+    }
+
+    /// Advances the high watermark and returns it if it changed. Followers may flush before the leader does, so it is
+    /// also capped at the leader's durable end.
+    pub fn advance_high_watermark(&mut self) -> Option<Offset> {
+        let is_held = self.is_under_min_isr() || self.has_elr || self.must_resign();
+        let limit = if is_held { self.unclean_end } else { Offset(i64::MAX) };
+        let joins = |follower: &Follower| follower.joining_since.is_some() && !planted(Bug::CountJoinedLate);
+        let counts = |follower: &&Follower| joins(follower) || self.is_in_sync(follower.node);
+        let follower_ends =
+            self.followers.iter().filter(counts).map(|f| f.durable_end.unwrap_or(Offset::ZERO));
+        let lowest =
+            follower_ends.min().map_or(self.durable_end, |lowest| lowest.min(self.durable_end)).min(limit);
+        if lowest <= self.high_watermark {
+            return None;
+        }
+        self.high_watermark = lowest;
+        Some(lowest)
+    }
+
+    /// Runs the periodic checks and returns a new ISR to propose, if one is needed. A follower that has not caught up
+    /// for `lag_max` is removed. A follower whose disk `is_slow` does not join, and is removed if enough replicas
+    /// remain. Report the outcome with [`LeaderState::finish_proposal`] or [`LeaderState::reject_proposal`].
+    pub fn tick(
+        &mut self,
+        now: Instant,
+        lag_max: Duration,
+        is_slow: impl Fn(NodeId) -> bool,
+    ) -> Option<Vec<NodeId>> {
+        self.update_announcement();
+        self.note_caught_up(now);
+        let (epoch_start, high_watermark) = (self.epoch_start, self.high_watermark);
+        let log_start = self.log_start;
+        let isr = self.isr.clone();
+        let may_join = self.is_proposing || self.is_in_doubt;
+        self.proposal_backoff_until = self.proposal_backoff_until.filter(|until| now < *until);
+        let is_refused = self.proposal_backoff_until.is_some();
+        for follower in &mut self.followers {
+            follower.backoff_until = follower.backoff_until.filter(|until| now < *until);
+            let Some(acked) = follower.durable_end else { continue };
+            if isr.contains(&follower.node) {
+                continue;
+            }
+            let is_recent = follower.caught_up_at.is_some_and(|at| now.since(at) < JOIN_LAG_MAX);
+            follower.joining_since = match follower.joining_since {
+                Some(since) if now.since(since) > JOIN_TIMEOUT && !may_join => {
+                    (acked >= high_watermark && follower.can_join(now)).then_some(since)
+                }
+                None if is_recent && !is_refused && !is_slow(follower.node) => Some(now),
+                joining_since => joining_since,
+            };
+        }
+        if self.is_proposing || is_refused || self.must_resign() {
+            return None;
+        }
+        let belongs = |follower: &Follower| {
+            let acked = follower.durable_end.unwrap_or(Offset::ZERO);
+            match isr.contains(&follower.node) {
+                true => {
+                    let is_recent = follower.caught_up_at.is_none_or(|at| now.since(at) <= lag_max);
+                    is_recent && follower.durable_end.is_none_or(|acked| acked >= high_watermark)
+                }
+                // A follower may have lost records while disconnected, so it must have passed a probe. It must also
+                // have applied all deletions, or it would serve deleted records if elected.
+                false => {
+                    let joins =
+                        follower.is_matched && follower.joining_since.is_some() && follower.can_join(now);
+                    joins && acked >= high_watermark.max(epoch_start) && follower.log_start >= log_start
+                        || follower.is_matched && planted(Bug::JoinIsrEarly)
+                }
+            }
+        };
+        let mut proposed: Vec<NodeId> =
+            self.followers.iter().filter(|f| belongs(f)).map(|f| f.node).collect();
+        proposed.push(self.leader);
+        let is_healthy = |node: &NodeId| *node == self.leader || !is_slow(*node);
+        if proposed.iter().copied().filter(is_healthy).count() >= self.min_isr.max(HEALTHY_ISR_MIN) {
+            proposed.retain(is_healthy);
+        }
+        proposed.sort_unstable();
+        let mut current = isr.clone();
+        current.sort_unstable();
+        let has_stale_elr = self.has_elr && !self.is_under_min_isr();
+        if proposed == current && !self.is_in_doubt && !has_stale_elr {
+            return None;
+        }
+        self.is_proposing = true;
+        if planted(Bug::ShrinkTooEarly) {
+            self.isr.retain(|node| proposed.contains(node));
+        }
+        Some(proposed)
+    }
+
+    /// Updates the caught-up time of each follower that has reached the leader's current or last sampled log end.
+    fn note_caught_up(&mut self, now: Instant) {
+        let end = self.durable_end;
+        for follower in &mut self.followers {
+            let Some(acked) = follower.durable_end else { continue };
+            // A follower that has not responded since its connection closed may be down.
+            if follower.is_matched && acked >= follower.catch_up_target.1 {
+                let since = if acked >= end { now } else { follower.catch_up_target.0 };
+                follower.caught_up_at = follower.caught_up_at.max(Some(since));
+                follower.catch_up_target = (now, end);
+            }
+        }
+    }
+
+    /// Announces a new log start offset, and also the high watermark if the log has not grown since the last tick.
+    fn update_announcement(&mut self) {
+        let is_idle = std::mem::replace(&mut self.last_tick_end, self.durable_end) == self.durable_end;
+        let announcement = (self.log_start, if is_idle { self.high_watermark } else { self.announcement.1 });
+        let before = std::mem::replace(&mut self.announcement, announcement);
+        for follower in
+            self.followers.iter_mut().filter(|follower| before.0 != announcement.0 && !follower.is_probing)
+        {
+            // Responses to earlier requests must not count as acknowledging the new log start offset.
+            follower.attempt = follower.attempt.wrapping_add(1);
+        }
+    }
+
+    /// Ends the in-flight ISR proposal. If its outcome is not certain, the next tick proposes again.
+    pub fn finish_proposal(&mut self, is_certain: bool) {
+        (self.is_proposing, self.is_in_doubt) = (false, !is_certain);
+    }
+
+    /// Ends an ISR proposal that changed nothing because the controller does not consider the joining broker live.
+    /// Abandons all joins and backs off.
+    pub fn reject_proposal(&mut self, now: Instant) {
+        self.finish_proposal(true);
+        self.proposal_backoff_until = Some(now.after(BACKOFF_MAX));
+        self.followers.iter_mut().for_each(|follower| follower.joining_since = None);
+    }
+}

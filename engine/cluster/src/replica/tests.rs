@@ -1,0 +1,402 @@
+//! Tests of the leader's state machine.
+
+use std::time::Duration;
+
+use base::{CoreId, Instant, LeaderEpoch, NodeId, Offset};
+
+use super::*;
+
+const EPOCH: LeaderEpoch = LeaderEpoch(7);
+const LAG_MAX: Duration = Duration::from_secs(5);
+const LEADER: NodeId = NodeId(1);
+
+fn at(ms: u64) -> Instant {
+    Instant(ms * 1_000_000)
+}
+
+/// Broker 1 leads a log that ends at offset 10. Brokers 2 and 3 are in the ISR but have not responded yet.
+fn new_leader() -> LeaderState {
+    let followers = [2, 3].map(|node| (NodeId(node), CoreId(0)));
+    let known = (Offset(10), Offset(4));
+    let mut leader = LeaderState::new((LEADER, EPOCH), followers.into_iter(), known, Offset(10), at(0));
+    leader.set_isr(&[LEADER, NodeId(2), NodeId(3)], 2, at(0));
+    leader
+}
+
+/// Delivers a follower's response to the last request. `common` is the offset at which the logs diverge.
+fn respond(leader: &mut LeaderState, node: i32, result: ReplicateResult, common: Option<i64>, ms: u64) {
+    let attempt = leader.next_request(NodeId(node)).map_or(0, |plan| plan.attempt);
+    leader.handle_response(NodeId(node), (attempt, result), |_, _| common.map(Offset), Offset(2), at(ms));
+}
+
+/// Probes a follower, which reports that its log ends at `end`.
+fn probe(leader: &mut LeaderState, node: i32, end: i64, ms: u64) {
+    let plan = leader.next_request(NodeId(node)).expect("a probe is due");
+    assert!(!plan.has_batches, "a probe carries no batches");
+    leader.record_sent(NodeId(node), &plan, plan.from);
+    leader.handle_response(
+        NodeId(node),
+        (plan.attempt, ReplicateResult::Appended(Offset(end))),
+        |_, _| None,
+        Offset(2),
+        at(ms),
+    );
+}
+
+#[test]
+fn high_watermark_is_the_lowest_durable_end_in_the_isr() {
+    let mut leader = new_leader();
+    probe(&mut leader, 2, 10, 1);
+    assert_eq!(leader.advance_high_watermark(), None, "broker 3 has not responded");
+    probe(&mut leader, 3, 10, 1);
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
+    leader.advance_log_end(Offset(20), Offset(20));
+    for (node, end, expected) in [(2, 20, None), (3, 15, Some(Offset(15)))] {
+        let plan = leader.next_request(NodeId(node)).expect("batches are pending");
+        assert_eq!((plan.has_batches, plan.from), (true, Offset(10)));
+        leader.record_sent(NodeId(node), &plan, Offset(20));
+        assert_eq!(leader.next_request(NodeId(node)), None, "all batches are in flight");
+        respond(&mut leader, node, ReplicateResult::Appended(Offset(end)), None, 2);
+        assert_eq!(leader.advance_high_watermark(), expected);
+    }
+}
+
+#[test]
+fn high_watermark_waits_for_the_leaders_own_flush() {
+    let mut leader = new_leader();
+    [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
+    leader.advance_log_end(Offset(10), Offset(20));
+    for node in [2, 3] {
+        let plan = leader.next_request(NodeId(node)).expect("unflushed batches can be sent");
+        assert_eq!((plan.has_batches, plan.from), (true, Offset(10)));
+        leader.record_sent(NodeId(node), &plan, Offset(20));
+        respond(&mut leader, node, ReplicateResult::Appended(Offset(20)), None, 2);
+    }
+    assert_eq!(leader.advance_high_watermark(), None, "the leader has not flushed yet");
+    leader.advance_log_end(Offset(15), Offset(20));
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(15)));
+}
+
+#[test]
+fn a_diverged_follower_is_truncated_or_reset() {
+    for (common, mode, from) in [
+        (Some(6), ReplicateMode::Truncate, 6),
+        (Some(1), ReplicateMode::Reset, 2),
+        (None, ReplicateMode::Reset, 2),
+    ] {
+        let mut leader = new_leader();
+        let plan = leader.next_request(NodeId(2)).expect("a probe is due");
+        assert_eq!((plan.mode, plan.from), (ReplicateMode::Append, Offset(10)));
+        leader.record_sent(NodeId(2), &plan, plan.from);
+        assert_eq!(leader.next_request(NodeId(2)), None, "the probe is in flight");
+        leader.handle_response(
+            NodeId(2),
+            (plan.attempt, ReplicateResult::Diverged(LeaderEpoch(5), Offset(12))),
+            |_, _| common.map(Offset),
+            Offset(2),
+            at(1),
+        );
+        let again = leader.next_request(NodeId(2)).expect("another probe is due");
+        assert_eq!((again.mode, again.from, again.has_batches), (mode, Offset(from), false));
+        assert_ne!(again.attempt, plan.attempt, "late responses to the first probe must be ignored");
+    }
+}
+
+#[test]
+fn a_mismatch_among_pipelined_batches_is_confirmed_by_a_probe_before_truncation() {
+    let mut leader = new_leader();
+    probe(&mut leader, 2, 10, 1);
+    leader.advance_log_end(Offset(20), Offset(20));
+    let plan = leader.next_request(NodeId(2)).expect("batches are pending");
+    leader.record_sent(NodeId(2), &plan, Offset(20));
+    for expected in [(ReplicateMode::Append, Offset(20)), (ReplicateMode::Truncate, Offset(15))] {
+        respond(&mut leader, 2, ReplicateResult::Diverged(EPOCH, Offset(15)), Some(15), 2);
+        let plan = leader.next_request(NodeId(2)).expect("a probe is due");
+        assert_eq!(((plan.mode, plan.from), plan.has_batches), (expected, false));
+    }
+}
+
+#[test]
+fn a_stalled_follower_leaves_the_isr_and_rejoins_after_catching_up() {
+    let mut leader = new_leader();
+    probe(&mut leader, 2, 10, 1);
+    probe(&mut leader, 3, 10, 1);
+    assert_eq!(leader.tick(at(10), LAG_MAX, |_| false), None);
+    leader.advance_log_end(Offset(20), Offset(20));
+    let plan = leader.next_request(NodeId(2)).expect("batches are pending");
+    leader.record_sent(NodeId(2), &plan, Offset(20));
+    respond(&mut leader, 2, ReplicateResult::Appended(Offset(20)), None, 11);
+    assert_eq!(leader.tick(at(5_000), LAG_MAX, |_| false), None, "the lag is within the limit");
+    assert_eq!(leader.tick(at(6_000), LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2)]));
+    assert_eq!(leader.tick(at(6_050), LAG_MAX, |_| false), None, "the proposal is in flight");
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(10)), "the old ISR applies until the commit");
+    leader.set_isr(&[LEADER, NodeId(2)], 2, at(6_100));
+    leader.finish_proposal(true);
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(20)));
+
+    let plan = leader.next_request(NodeId(3)).expect("broker 3 is lagging");
+    leader.record_sent(NodeId(3), &plan, Offset(20));
+    respond(&mut leader, 3, ReplicateResult::Appended(Offset(20)), None, 6_200);
+    assert_eq!(leader.tick(at(6_200), LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2), NodeId(3)]));
+    leader.advance_log_end(Offset(21), Offset(21));
+    let plan = leader.next_request(NodeId(2)).expect("batches are pending");
+    leader.record_sent(NodeId(2), &plan, Offset(21));
+    respond(&mut leader, 2, ReplicateResult::Appended(Offset(21)), None, 6_300);
+    assert_eq!(leader.advance_high_watermark(), None, "the high watermark waits for the joining follower");
+}
+
+#[test]
+fn a_caught_up_follower_is_sent_the_high_watermark_and_log_start() {
+    let mut leader = new_leader();
+    [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
+    assert_eq!(leader.next_request(NodeId(2)), None, "no batches are pending");
+    [50, 100].into_iter().for_each(|ms| assert_eq!(leader.tick(at(ms), LAG_MAX, |_| false), None));
+    for node in [2, 3] {
+        let plan = leader.next_request(NodeId(node)).expect("an idle log announces its high watermark");
+        assert_eq!((plan.has_batches, plan.from), (false, Offset(10)));
+        leader.record_sent(NodeId(node), &plan, plan.from);
+        assert_eq!(leader.next_request(NodeId(node)), None, "the announcement is sent once");
+    }
+    leader.set_log_start(Offset(4));
+    assert_eq!(leader.tick(at(150), LAG_MAX, |_| false), None);
+    for node in [2, 3] {
+        let appended = ReplicateResult::Appended(Offset(10));
+        leader.handle_response(NodeId(node), (0, appended), |_, _| None, Offset(4), at(160));
+        assert!(!leader.has_deleted(Offset(4)), "the response predates the deletion");
+        let plan = leader.next_request(NodeId(node)).expect("records are deleted");
+        leader.record_sent(NodeId(node), &plan, plan.from);
+        leader.handle_response(NodeId(node), (plan.attempt, appended), |_, _| None, Offset(4), at(170));
+    }
+    assert!(leader.has_deleted(Offset(4)));
+}
+
+/// Such a follower could be elected later and serve records whose deletion was acknowledged.
+#[test]
+fn a_follower_with_deleted_records_does_not_join_the_isr() {
+    let mut leader = new_leader();
+    leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
+    [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
+    leader.set_log_start(Offset(4));
+    assert_eq!(leader.tick(at(50), LAG_MAX, |_| false), None, "broker 3 still has the deleted records");
+    let plan = leader.next_request(NodeId(3)).expect("records are deleted");
+    leader.record_sent(NodeId(3), &plan, plan.from);
+    leader.handle_response(
+        NodeId(3),
+        (plan.attempt, ReplicateResult::Appended(Offset(10))),
+        |_, _| None,
+        Offset(4),
+        at(60),
+    );
+    assert_eq!(leader.tick(at(100), LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2), NodeId(3)]));
+}
+
+#[test]
+fn high_watermark_stops_below_min_isr() {
+    let mut leader = new_leader();
+    probe(&mut leader, 2, 10, 1);
+    leader.set_isr(&[LEADER], 2, at(2));
+    assert_eq!(leader.advance_high_watermark(), None);
+    leader.set_isr(&[LEADER, NodeId(2)], 2, at(3));
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
+}
+
+#[test]
+fn a_follower_is_probed_after_a_lost_connection() {
+    let mut leader = new_leader();
+    probe(&mut leader, 2, 10, 1);
+    leader.advance_log_end(Offset(20), Offset(20));
+    let plan = leader.next_request(NodeId(2)).expect("batches are pending");
+    leader.record_sent(NodeId(2), &plan, Offset(20));
+    leader.reprobe((NodeId(2), CoreId(0)));
+    let again = leader.next_request(NodeId(2)).expect("a probe is due");
+    assert!(!again.has_batches && again.attempt != plan.attempt);
+    leader.handle_response(
+        NodeId(2),
+        (plan.attempt, ReplicateResult::Appended(Offset(20))),
+        |_, _| None,
+        Offset(2),
+        at(2),
+    );
+    assert_eq!(leader.next_request(NodeId(2)), Some(again), "a stale response is ignored");
+}
+
+/// Broker 3 has caught up and is joining the ISR. New records have then reached only broker 2.
+fn joining() -> LeaderState {
+    let mut leader = new_leader();
+    leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
+    [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
+    assert_eq!(leader.tick(at(50), LAG_MAX, |_| false), Some(vec![LEADER, NodeId(2), NodeId(3)]));
+    leader.advance_log_end(Offset(15), Offset(15));
+    let plan = leader.next_request(NodeId(2)).expect("batches are pending");
+    leader.record_sent(NodeId(2), &plan, Offset(15));
+    respond(&mut leader, 2, ReplicateResult::Appended(Offset(15)), None, 60);
+    assert_eq!(leader.advance_high_watermark(), None, "the high watermark waits for broker 3");
+    leader
+}
+
+#[test]
+fn a_follower_that_dies_while_joining_stops_blocking_the_high_watermark() {
+    let mut leader = joining();
+    // Broker 3 has been fenced, so it neither joins nor responds again.
+    leader.finish_proposal(true);
+    leader.reprobe((NodeId(3), CoreId(0)));
+    for n in 1..30 {
+        if leader.tick(at(50 + n * 50), LAG_MAX, |_| false).is_some() {
+            leader.finish_proposal(true);
+        }
+    }
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(15)));
+}
+
+#[test]
+fn a_joining_follower_counts_while_the_proposal_is_in_doubt() {
+    let mut leader = joining();
+    leader.finish_proposal(false);
+    leader.reprobe((NodeId(3), CoreId(0)));
+    for n in 1..20 {
+        assert!(leader.tick(at(1_000 * n), Duration::MAX, |_| false).is_some(), "the proposal is repeated");
+        assert_eq!(leader.advance_high_watermark(), None);
+        leader.finish_proposal(false);
+    }
+    leader.finish_proposal(true);
+    leader.tick(at(20_000), Duration::MAX, |_| false);
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(15)));
+}
+
+#[test]
+fn a_slow_follower_leaves_the_isr_if_two_replicas_remain() {
+    let slow = |node| move |other| other == NodeId(node);
+    let mut leader = new_leader();
+    [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
+    assert_eq!(leader.tick(at(50), LAG_MAX, slow(3)), Some(vec![LEADER, NodeId(2)]));
+    leader.set_isr(&[LEADER, NodeId(2)], 1, at(60));
+    leader.finish_proposal(true);
+    assert_eq!(leader.tick(at(100), LAG_MAX, slow(3)), None, "a slow follower does not join");
+    assert_eq!(
+        leader.tick(at(150), LAG_MAX, slow(2)),
+        Some(vec![LEADER, NodeId(3)]),
+        "broker 3 replaces slow broker 2"
+    );
+    leader.set_isr(&[LEADER, NodeId(3)], 1, at(160));
+    leader.finish_proposal(true);
+    assert_eq!(leader.tick(at(200), LAG_MAX, |_| true), None, "the ISR keeps two replicas");
+}
+
+#[test]
+fn refusals_back_off_exponentially_until_a_request_succeeds() {
+    let mut leader = new_leader();
+    let mut waits = Vec::new();
+    let mut now = 0;
+    for _ in 0..8 {
+        let plan = leader.next_request(NodeId(2)).expect("a probe is due");
+        leader.record_sent(NodeId(2), &plan, plan.from);
+        leader.handle_response(
+            NodeId(2),
+            (plan.attempt, ReplicateResult::Refused),
+            |_, _| None,
+            Offset(2),
+            at(now),
+        );
+        let retry_at = (now..).find(|ms| {
+            leader.tick(at(*ms), LAG_MAX, |_| false);
+            leader.next_request(NodeId(2)).is_some()
+        });
+        waits.push(retry_at.expect("the backoff ends") - now);
+        now = retry_at.expect("the backoff ends");
+    }
+    assert_eq!(waits, [10, 20, 40, 80, 160, 320, 500, 500]);
+    probe(&mut leader, 2, 10, now);
+    leader.reprobe((NodeId(2), CoreId(0)));
+    let plan = leader.next_request(NodeId(2)).expect("a probe is due");
+    leader.handle_response(
+        NodeId(2),
+        (plan.attempt, ReplicateResult::Refused),
+        |_, _| None,
+        Offset(2),
+        at(now),
+    );
+    leader.tick(at(now + 10), LAG_MAX, |_| false);
+    assert!(leader.next_request(NodeId(2)).is_some(), "success resets the backoff");
+}
+
+#[test]
+fn a_rejected_proposal_abandons_the_join_and_backs_off() {
+    let mut leader = new_leader();
+    leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
+    [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
+    let all = Some(vec![LEADER, NodeId(2), NodeId(3)]);
+    assert_eq!(leader.tick(at(50), LAG_MAX, |_| false), all);
+    leader.reject_proposal(at(60));
+    assert!(!leader.waits_for(NodeId(3)));
+    let retry_at = (61..).find(|ms| leader.tick(at(*ms), LAG_MAX, |_| false).is_some());
+    assert_eq!(retry_at, Some(560));
+}
+
+#[test]
+fn a_high_latency_follower_joins_under_continuous_writes() {
+    let mut leader = new_leader();
+    leader.set_isr(&[LEADER, NodeId(2)], 1, at(0));
+    probe(&mut leader, 3, 10, 1);
+    // Each record reaches the follower 400 ms after it is durable on the leader.
+    let joined = (1..100).find(|n| {
+        leader.advance_log_end(Offset(10 + n), Offset(10 + n));
+        let acked = Offset(10 + (n - 8).max(0));
+        leader.handle_response(
+            NodeId(3),
+            (0, ReplicateResult::Appended(acked)),
+            |_, _| None,
+            Offset(2),
+            at(50 * *n as u64),
+        );
+        leader
+            .tick(at(50 * *n as u64), LAG_MAX, |_| false)
+            .is_some_and(|proposed| proposed.contains(&NodeId(3)))
+    });
+    assert!(joined.is_some());
+}
+
+#[test]
+fn quiesced_time_does_not_count_as_follower_lag() {
+    let mut leader = new_leader();
+    assert!(leader.wake(|| at(0)), "a new leader needs ticks");
+    [2, 3].into_iter().for_each(|node| probe(&mut leader, node, 10, 1));
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
+    assert!(!leader.try_quiesce(), "the high watermark is not announced yet");
+    [50, 100].into_iter().for_each(|ms| assert_eq!(leader.tick(at(ms), LAG_MAX, |_| false), None));
+    for node in [2, 3].map(NodeId) {
+        assert!(!leader.try_quiesce());
+        let plan = leader.next_request(node).expect("an announcement is due");
+        leader.record_sent(node, &plan, plan.from);
+    }
+    assert!(leader.try_quiesce());
+    const HOUR: u64 = 3_600_000;
+    assert!(leader.wake(|| at(HOUR)), "the partition was quiesced");
+    leader.advance_log_end(Offset(20), Offset(20));
+    assert!(!leader.wake(|| at(HOUR)) && !leader.try_quiesce(), "there are records to send");
+    assert_eq!(leader.tick(at(HOUR + 50), LAG_MAX, |_| false), None, "quiesced time is not lag");
+    assert_eq!(
+        leader.tick(at(HOUR + 6_000), LAG_MAX, |_| false),
+        Some(vec![LEADER]),
+        "both followers have stalled"
+    );
+}
+
+#[test]
+fn an_unclean_leader_commits_its_existing_records_below_min_isr() {
+    let followers = [2, 3].map(|node| (NodeId(node), CoreId(0)));
+    let mut leader =
+        LeaderState::new((LEADER, EPOCH), followers.into_iter(), (Offset(8), Offset(4)), Offset(10), at(0));
+    leader.set_isr(&[LEADER], 2, at(0));
+    assert_eq!(leader.advance_high_watermark(), None);
+    leader.mark_unclean_election();
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(8)), "later records are not durable yet");
+    leader.advance_log_end(Offset(20), Offset(20));
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(10)));
+    assert_eq!(leader.advance_high_watermark(), None, "new data waits for another replica");
+    probe(&mut leader, 2, 20, 1);
+    leader.set_isr(&[LEADER, NodeId(2)], 2, at(2));
+    assert_eq!(leader.advance_high_watermark(), Some(Offset(20)));
+}

@@ -1,0 +1,204 @@
+//! Members read from replicas in their own rack where they can (KIP-881).
+//!
+//! It works on what an assignor has made, and everybody keeps as much as he has: partitions go round in circles of members, as long as
+//! a circle brings more of them into a rack that has a replica. Where none does, no assignment with these numbers has more there.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use base::{PartitionKey, TopicId};
+
+use crate::group::consumer::member::PartitionSet;
+
+/// Members of one rack that want the same topics are of one kind. A group with more kinds is assigned without a look at racks.
+const KINDS_MAX: usize = u64::BITS as usize;
+
+/// Circles that are looked for at most; each takes all partitions round that are alike.
+const CIRCLES_MAX: usize = 256;
+
+/// A rack, and topics in ascending order.
+type MemberClass<'a> = (Option<&'a str>, &'a [TopicId]);
+
+/// Some kinds of members, a bit for each.
+type MemberClassSet = u64;
+
+/// Whether a partition has a replica in a rack.
+pub(in crate::group::consumer) type LiesIn<'a> = &'a dyn Fn(PartitionKey, &str) -> bool;
+
+/// A group whose members name racks.
+pub(super) struct Racks<'a> {
+    kinds: Vec<MemberClass<'a>>,
+    /// Of each subscriber.
+    kind_of: Vec<usize>,
+    lies_in: LiesIn<'a>,
+}
+
+/// Partitions that one member has together.
+pub(super) struct PartitionBundle {
+    pub(super) keys: Vec<PartitionKey>,
+    /// His place among the subscribers.
+    pub(super) holder: usize,
+    /// He had it before: others go round first.
+    pub(super) is_kept: bool,
+}
+
+/// What each of so many subscribers has of these.
+pub(super) fn parts_of(lots: Vec<PartitionBundle>, subscribers: usize) -> Vec<PartitionSet> {
+    let mut parts = vec![PartitionSet::new(); subscribers];
+    lots.into_iter().for_each(|lot| parts[lot.holder].extend(lot.keys));
+    parts
+}
+
+/// What lots have in common that can stand for each other.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct BundleClass {
+    held_by: usize,
+    wanted_by: MemberClassSet,
+    near_to: MemberClassSet,
+}
+
+impl<'a> Racks<'a> {
+    /// Of subscribers with these racks and topics. `None` where racks make no difference.
+    pub(super) fn of(
+        subscribers: impl Iterator<Item = MemberClass<'a>> + Clone,
+        lies_in: LiesIn<'a>,
+    ) -> Option<Racks<'a>> {
+        if subscribers.clone().zip(subscribers.clone().skip(1)).all(|(one, next)| one.0 == next.0) {
+            return None;
+        }
+        let (mut kinds, mut kind_of) = (Vec::new(), Vec::new());
+        for kind in subscribers {
+            let place = kinds.iter().position(|known| *known == kind).unwrap_or(kinds.len());
+            if place == KINDS_MAX {
+                return None;
+            } else if place == kinds.len() {
+                kinds.push(kind);
+            }
+            kind_of.push(place);
+        }
+        Some(Racks { kinds, kind_of, lies_in })
+    }
+
+    /// Gives lots other holders.
+    pub(super) fn bring_near(&self, lots: &mut [PartitionBundle]) {
+        let mut stock: BTreeMap<BundleClass, Vec<usize>> = BTreeMap::new();
+        for (place, lot) in lots.iter().enumerate() {
+            stock.entry(self.alike(lot)).or_default().push(place);
+        }
+        stock.values_mut().for_each(|places| places.sort_by_key(|place| Reverse(lots[*place].is_kept)));
+        for _ in 0..CIRCLES_MAX {
+            let Some(circle) = better_circle(self.kinds.len(), stock.keys()) else { return };
+            for _ in 0..circle.iter().map(|alike| stock[alike].len()).min().unwrap_or(0) {
+                let given: Vec<usize> =
+                    circle.iter().filter_map(|alike| stock.get_mut(alike)?.pop()).collect();
+                let givers: Vec<usize> = given.iter().map(|place| lots[*place].holder).collect();
+                for ((place, alike), taker) in
+                    given.into_iter().zip(&circle).zip(givers.iter().cycle().skip(1))
+                {
+                    lots[place].holder = *taker;
+                    stock
+                        .entry(BundleClass { held_by: self.kind_of[*taker], ..*alike })
+                        .or_default()
+                        .push(place);
+                }
+            }
+            stock.retain(|_, places| !places.is_empty());
+        }
+    }
+
+    fn alike(&self, lot: &PartitionBundle) -> BundleClass {
+        let mut alike = BundleClass { held_by: self.kind_of[lot.holder], wanted_by: 0, near_to: 0 };
+        for (place, (rack, topics)) in self.kinds.iter().enumerate() {
+            let wants = lot.keys.iter().all(|key| topics.binary_search(&key.topic).is_ok());
+            let is_near = rack.is_some_and(|rack| lot.keys.iter().all(|key| (self.lies_in)(*key, rack)));
+            alike.wanted_by |= MemberClassSet::from(wants) << place;
+            alike.near_to |= MemberClassSet::from(is_near) << place;
+        }
+        alike
+    }
+}
+
+/// Lots of which each goes to the kind that has the next, and more are near than before: a cycle of negative cost, by Bellman and Ford.
+fn better_circle<'a>(kinds: usize, stock: impl Iterator<Item = &'a BundleClass>) -> Option<Vec<BundleClass>> {
+    let mut cheapest: BTreeMap<(usize, usize), (i64, BundleClass)> = BTreeMap::new();
+    for alike in stock {
+        let near = |kind: usize| (alike.near_to >> kind & 1) as i64;
+        for to in (0..kinds).filter(|to| *to != alike.held_by && alike.wanted_by >> to & 1 == 1) {
+            let way = (near(alike.held_by) - near(to), *alike);
+            cheapest.entry((alike.held_by, to)).and_modify(|known| *known = way.min(*known)).or_insert(way);
+        }
+    }
+    let (mut cost, mut came_by, mut last) = (vec![0; kinds], vec![None; kinds], 0);
+    for _ in 0..kinds {
+        let mut lowered = None;
+        for (&(from, to), &(more, alike)) in &cheapest {
+            if cost[from] + more < cost[to] {
+                (cost[to], came_by[to], lowered) = (cost[from] + more, Some(alike), Some(to));
+            }
+        }
+        last = lowered?;
+    }
+    // So many steps back from what still got cheaper lie on the cycle.
+    let mut back = std::iter::successors(came_by[last], |alike| came_by[alike.held_by]).skip(kinds);
+    let first = back.next()?;
+    let mut circle: Vec<BundleClass> = back.take_while(|alike| *alike != first).collect();
+    circle.push(first);
+    circle.reverse();
+    Some(circle)
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::config::Assignor;
+    use proptest::prelude::*;
+    use uuid::Uuid;
+
+    use super::super::{Subscriber, TopicPartitionCounts, assign};
+    use super::*;
+
+    const RACKS: [Option<&str>; 4] = [Some("a"), Some("b"), Some("c"), None];
+
+    /// The most partitions that can be near where each member gets `room` of them, by trying everything.
+    fn most_near(near: &[Vec<bool>], room: &mut [usize]) -> usize {
+        let Some((first, rest)) = near.split_first() else { return 0 };
+        let mut most = 0;
+        for member in 0..room.len() {
+            if room[member] > 0 {
+                room[member] -= 1;
+                most = most.max(usize::from(first[member]) + most_near(rest, room));
+                room[member] += 1;
+            }
+        }
+        most
+    }
+
+    proptest! {
+        #[test]
+        fn as_many_are_near_as_can_be_and_nothing_moves_a_second_time(
+            members in prop::collection::vec(0..RACKS.len(), 1..5),
+            replicas in prop::collection::vec(0u8..8, 1..8),
+            assignor in prop::sample::select(vec![Assignor::Uniform, Assignor::Range]),
+        ) {
+            let topics = [TopicId(Uuid::from_u128(1))];
+            let counts = TopicPartitionCounts::from([(topics[0], replicas.len() as i32)]);
+            let lies_in = |key: PartitionKey, rack: &str| replicas[key.index as usize] >> (rack.as_bytes()[0] - b'a') & 1 == 1;
+            let names = ["w", "x", "y", "z"];
+            let assigned = |current: &[PartitionSet], lies_in: LiesIn<'_>| {
+                let subscribers = members.iter().zip(names).zip(current);
+                let subscribers = subscribers.map(|((rack, name), current)| Subscriber { name, rack: RACKS[*rack], topics: &topics, current });
+                assign(assignor, &subscribers.collect::<Vec<_>>(), &counts, lies_in)
+            };
+            let nothing = vec![PartitionSet::new(); members.len()];
+            let (parts, blind) = (assigned(&nothing, &lies_in), assigned(&nothing, &|_, _| false));
+            let mut room: Vec<usize> = parts.iter().map(PartitionSet::len).collect();
+            prop_assert_eq!(&room, &blind.iter().map(PartitionSet::len).collect::<Vec<_>>());
+            let all: PartitionSet = parts.iter().flatten().copied().collect();
+            prop_assert_eq!(all.len(), replicas.len());
+            let near_of = |key: &PartitionKey| members.iter().map(|rack| RACKS[*rack].is_some_and(|rack| lies_in(*key, rack))).collect();
+            let near: Vec<Vec<bool>> = all.iter().map(near_of).collect();
+            let found: usize = parts.iter().enumerate().map(|(member, own)| own.iter().filter(|key| near[key.index as usize][member]).count()).sum();
+            prop_assert_eq!(found, most_near(&near, &mut room));
+            prop_assert_eq!(assigned(&parts, &lies_in), parts);
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Which topics are meant by members.
+//!
+//! A regular expression covers only the topics that its member may describe. Any other topic would reveal its name to the member,
+//! and the partitions assigned to the member would go unread.
+
+use core::net::{IpAddr, Ipv4Addr};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use base::TopicId;
+use metadata::security::{Authorizer, ClientIdentity};
+use metadata::{Image, Operation, PartitionState, ResourceType};
+
+use super::member::{MatchedTopics, Member};
+
+/// Resolves subscriptions, each kind of them once.
+pub(super) struct Subscriptions<'a> {
+    image: &'a Image,
+    authorizer: Option<&'a Authorizer>,
+    regexes: &'a BTreeMap<String, MatchedTopics>,
+    known: BTreeMap<Subscription<'a>, Rc<[TopicId]>>,
+    /// Some member has named its rack.
+    has_racks: bool,
+}
+
+/// A member's topic names, its regular expression, and its [`acl_identity`].
+type Subscription<'a> = (&'a BTreeSet<String>, Option<&'a str>, Option<(&'a str, IpAddr)>);
+
+/// The principal and address that a member's regular expression is authorized for. Unless an ACL names a host, the address is left
+/// unspecified, so that all members of one principal share one evaluation.
+pub(super) fn acl_identity<'a>(
+    member: &'a Member,
+    authorizer: Option<&Authorizer>,
+) -> Option<(&'a str, IpAddr)> {
+    let principal = member.principal.as_deref()?;
+    let host = authorizer?.has_host_rules().then(|| member.client_host.trim_start_matches('/'));
+    Some((principal, host.and_then(|host| host.parse().ok()).unwrap_or(Ipv4Addr::UNSPECIFIED.into())))
+}
+
+impl<'a> Subscriptions<'a> {
+    pub(super) fn new(
+        image: &'a Image,
+        authorizer: Option<&'a Authorizer>,
+        regexes: &'a BTreeMap<String, MatchedTopics>,
+    ) -> Subscriptions<'a> {
+        Subscriptions { image, authorizer, regexes, known: BTreeMap::new(), has_racks: false }
+    }
+
+    /// The existing topics that a member wants, ascending.
+    pub(super) fn of(&mut self, member: &'a Member) -> Rc<[TopicId]> {
+        let (image, regexes) = (self.image, self.regexes);
+        self.has_racks |= member.rack.is_some();
+        let identity = acl_identity(member, self.authorizer);
+        let resolve = || {
+            let client = identity.map(|(principal, address)| ClientIdentity {
+                principal: principal.into(),
+                ..ClientIdentity::anonymous(address)
+            });
+            let is_visible = |topic: &&String| {
+                self.authorizer.zip(client.as_ref()).is_none_or(|(authorizer, client)| {
+                    authorizer.allows(client, Operation::Describe, ResourceType::Topic, topic)
+                })
+            };
+            let by_pattern = member.regex.as_ref().and_then(|r| regexes.get(r));
+            let names =
+                member.names.iter().chain(by_pattern.into_iter().flat_map(|m| &m.topics).filter(is_visible));
+            let ids: BTreeSet<TopicId> = names.filter_map(|n| image.topic(n)).map(|t| t.id).collect();
+            ids.into_iter().collect()
+        };
+        self.known.entry((&member.names, member.regex.as_deref(), identity)).or_insert_with(resolve).clone()
+    }
+
+    /// A hash of all topics that were asked for, with their partitions, and the racks of those if members have any
+    /// (KIP-1101): the group is to be assigned anew when it changes. Zero if there are none.
+    pub(super) fn hash(&self) -> i64 {
+        let all: BTreeSet<TopicId> = self.known.values().flat_map(|ids| ids.iter().copied()).collect();
+        let mut hash = hash_topics(self.image, &all, self.has_racks);
+        // An ACL change can alter one member's topics while the group's topics stay the same.
+        for (_, ids) in self.known.iter().filter(|((_, _, identity), _)| identity.is_some()) {
+            for byte in ids.iter().flat_map(|id| *id.0.as_bytes()).chain([0]) {
+                hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
+            }
+        }
+        if all.is_empty() { 0 } else { hash as i64 }
+    }
+}
+
+/// Hashes the IDs and partition counts of topics, and optionally the racks of their replicas.
+pub(crate) fn hash_topics(image: &Image, topics: &BTreeSet<TopicId>, with_racks: bool) -> u64 {
+    let mut hash = FNV_OFFSET;
+    for topic in topics.iter().filter_map(|id| image.topic_by_id(*id)) {
+        for byte in topic.id.0.as_bytes().iter().copied().chain(topic.partitions.len().to_le_bytes()) {
+            hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
+        }
+        for state in topic.partitions.iter().filter(|_| with_racks) {
+            let racks: BTreeSet<&str> = racks_of(image, state).collect();
+            for byte in racks.into_iter().flat_map(str::bytes).chain([0]) {
+                hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
+            }
+        }
+    }
+    hash
+}
+
+/// The racks that have a replica of a partition.
+pub(super) fn racks_of<'a>(image: &'a Image, state: &'a PartitionState) -> impl Iterator<Item = &'a str> {
+    state.replicas.iter().filter_map(|node| image.broker(*node)?.rack.as_deref())
+}
+
+/// Start and factor of the FNV-1a hash: the same in every build, as it is stored.
+const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
+const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;

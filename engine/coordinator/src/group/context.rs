@@ -1,0 +1,120 @@
+//! What a group works with beside itself: its timers, its way to the log, and its answers.
+
+use std::collections::VecDeque;
+
+use base::{AppendId, Instant, PartitionKey, ProducerId, Token, WallMs};
+use bytes::Bytes;
+use metadata::Image;
+use metadata::config::GroupSettings;
+
+use super::change::GroupChange;
+use super::limits::ENDS_BYTES;
+use super::managed::{Record, Step};
+use super::request::{CommitOffset, TransactionEnd};
+use super::response::{Effect, GroupResponse, OffsetResult};
+use super::timers::Timers;
+
+/// What happens when records are durable.
+#[derive(Debug)]
+pub(super) enum AfterAppend {
+    Nothing,
+    Answer(Token, GroupResponse),
+    Assigned {
+        group: String,
+        generation: i32,
+        assignments: Vec<(String, Bytes)>,
+    },
+    Committed {
+        token: Token,
+        group: String,
+        offsets: Vec<CommitOffset>,
+        results: Vec<OffsetResult>,
+        at: WallMs,
+        expires: Option<i64>,
+        /// In whose transaction.
+        transaction: Option<ProducerId>,
+    },
+    Ended {
+        token: Token,
+        end: TransactionEnd,
+    },
+    Forgotten {
+        answer: Option<(Token, Vec<OffsetResult>)>,
+        group: String,
+        partitions: Vec<(String, i32)>,
+    },
+    Gone {
+        token: Option<Token>,
+        group: String,
+    },
+    /// A step of a managed group.
+    Stepped {
+        token: Option<Token>,
+        group: String,
+        step: Step<GroupChange>,
+    },
+    /// Staged updates of share partitions, by group.
+    ShareState {
+        staged: Vec<(String, PartitionKey)>,
+        response: Option<(Token, GroupResponse)>,
+    },
+}
+
+/// What a group works with beside itself.
+pub(super) struct GroupContext<'a> {
+    pub(super) settings: &'a GroupSettings,
+    pub(super) image: &'a Image,
+    pub(super) timers: &'a mut Timers,
+    pub(super) appends: &'a mut Appends,
+    /// Bytes that members make this coordinator keep.
+    pub(super) member_bytes: &'a mut usize,
+    /// On the clock of the timers.
+    pub(super) now: Instant,
+    pub(super) wall: WallMs,
+    pub(super) out: &'a mut Vec<Effect>,
+}
+
+impl GroupContext<'_> {
+    pub(super) fn answer(&mut self, token: Token, answer: GroupResponse) {
+        self.out.push(Effect::Answer(token, answer));
+    }
+
+    pub(super) fn append(&mut self, records: Vec<Record>, after: AfterAppend) {
+        let id = self.appends.push(after);
+        self.out.push(Effect::Append(id, records));
+    }
+}
+
+impl GroupContext<'_> {
+    /// Records that end things, each by itself: in several appends if they are many. What is to happen
+    /// then happens after the last one.
+    pub(super) fn append_ends(&mut self, records: Vec<Record>, after: AfterAppend) {
+        let (mut part, mut bytes) = (Vec::new(), 0);
+        for record in records {
+            if bytes >= ENDS_BYTES {
+                self.append(std::mem::take(&mut part), AfterAppend::Nothing);
+                bytes = 0;
+            }
+            bytes += record.0.len() + record.1.as_ref().map_or(0, Vec::len);
+            part.push(record);
+        }
+        self.append(part, after);
+    }
+}
+
+/// Appends that are not durable yet, in their order.
+#[derive(Debug, Default)]
+pub(super) struct Appends {
+    pub(super) waiting: VecDeque<(AppendId, AfterAppend)>,
+    pub(super) next: u64,
+}
+
+impl Appends {
+    /// Something is to be written: what happens behind it.
+    pub(super) fn push(&mut self, after: AfterAppend) -> AppendId {
+        let id = AppendId(self.next);
+        self.next += 1;
+        self.waiting.push_back((id, after));
+        id
+    }
+}

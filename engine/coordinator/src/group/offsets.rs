@@ -1,0 +1,156 @@
+//! Committed offsets.
+
+use base::{Bug, Token, WallMs, planted};
+
+use super::classic::Group;
+use super::context::{AfterAppend, GroupContext};
+use super::coordinator::Coordinator;
+use super::limits::{METADATA_BYTES_MAX, OFFSETS_PER_GROUP_MAX};
+use super::managed::Record;
+use super::request::{CommitOffset, OffsetCommitRequest};
+use super::response::{Effect, GroupError, GroupResponse, OffsetAndMetadata, OffsetResult};
+use super::state::State;
+use super::{pending_offsets, stored};
+
+impl Coordinator {
+    /// Lists the committed offsets as group, topic, partition and offset.
+    ///
+    /// A commit that races with the creation of a share group leaves offsets in it. They are omitted, because their
+    /// metrics would have the same labels as the group's start offsets.
+    pub fn committed(&self) -> impl Iterator<Item = (&str, &str, i32, i64)> {
+        self.groups.values().filter(|group| group.share.is_none()).flat_map(|group| {
+            let name = group.name.as_str();
+            group.offsets.iter().map(move |(key, at)| (name, key.0.as_str(), key.1, at.offset))
+        })
+    }
+
+    /// How many offsets are committed.
+    #[must_use]
+    pub fn committed_count(&self) -> usize {
+        self.groups.values().map(|group| group.offsets.len()).sum()
+    }
+}
+
+impl Group {
+    /// Offsets to keep: the answer waits until they are durable.
+    pub(super) fn commit(&mut self, token: Token, ask: OffsetCommitRequest, desk: &mut GroupContext<'_>) {
+        if let Err(error) = self.may_commit(&ask, desk) {
+            desk.answer(token, GroupResponse::Commit(vec![Err(error); ask.offsets.len()]));
+            return;
+        }
+        let keep = |ms| desk.wall.0.saturating_add(i64::try_from(ms).unwrap_or(i64::MAX));
+        let expires = ask.retention_ms.map(keep);
+        let mut results: Vec<OffsetResult> = Vec::with_capacity(ask.offsets.len());
+        let mut records = Vec::new();
+        let mut kept = Vec::new();
+        for offset in ask.offsets {
+            let result = self.admit(&offset, desk);
+            results.push(result);
+            if result.is_ok() {
+                records.push(stored::offset_record(&self.name, &offset, desk.wall, expires));
+                kept.push(offset);
+            }
+        }
+        if records.is_empty() {
+            desk.answer(token, GroupResponse::Commit(results));
+            return;
+        }
+        if planted(Bug::CommitTooEarly) {
+            self.committed(kept, desk.wall, expires);
+            desk.append(records, AfterAppend::Nothing);
+            desk.answer(token, GroupResponse::Commit(results));
+            return;
+        }
+        let (group, at) = (self.name.clone(), desk.wall);
+        let transaction = ask.transaction.map(|transaction| transaction.producer);
+        let after = AfterAppend::Committed { token, group, offsets: kept, results, at, expires, transaction };
+        match ask.transaction {
+            None => desk.append(records, after),
+            Some(transaction) => {
+                let id = desk.appends.push(after);
+                desk.out.push(Effect::AppendInTransaction(id, transaction, records));
+            }
+        }
+    }
+
+    fn may_commit(
+        &mut self,
+        ask: &OffsetCommitRequest,
+        desk: &mut GroupContext<'_>,
+    ) -> Result<(), GroupError> {
+        if self.share.is_some() {
+            return Err(GroupError::GroupIdNotFound);
+        }
+        if ask.who.generation < 0 && self.is_empty() {
+            // From outside of the group: an assigned consumer, or an admin.
+            return Ok(());
+        }
+        let in_transaction = ask.transaction.is_some();
+        if ask.who.generation < 0 && ask.who.member.is_empty() && ask.who.instance.is_none() {
+            // Older producers do not say for whom they commit: whoever else has the transactional id is fenced.
+            return if in_transaction { Ok(()) } else { Err(GroupError::UnknownMemberId) };
+        }
+        if let Some(managed) = self.managed() {
+            return managed.check_commit(ask, desk.image);
+        }
+        self.check(&ask.who)?;
+        let session = self.members[&ask.who.member].session;
+        self.keep_alive(&ask.who.member, session, desk);
+        match self.state {
+            _ if in_transaction => Ok(()),
+            State::CompletingRebalance => Err(GroupError::RebalanceInProgress),
+            State::Empty => Err(GroupError::UnknownMemberId),
+            State::PreparingRebalance | State::Stable => Ok(()),
+        }
+    }
+
+    fn admit(&self, offset: &CommitOffset, desk: &GroupContext<'_>) -> OffsetResult {
+        if offset.metadata.len() > desk.settings.metadata_bytes_max.min(METADATA_BYTES_MAX) {
+            return Err(GroupError::OffsetMetadataTooLarge);
+        }
+        let is_known = self.offsets.contains_key(&(offset.topic.clone(), offset.partition));
+        if !is_known && self.offsets.len() >= OFFSETS_PER_GROUP_MAX {
+            return Err(GroupError::CoordinatorNotAvailable);
+        }
+        Ok(())
+    }
+
+    /// Durable offsets become what is committed.
+    pub(super) fn committed(&mut self, offsets: Vec<CommitOffset>, at: WallMs, expires: Option<i64>) {
+        self.offsets.extend(pending_offsets::committed(offsets, at, expires));
+    }
+
+    /// Offsets that nobody has used for as long as they are kept (KIP-211). Where a client said how long that is,
+    /// its word counts and not since when the group is empty, as in Kafka.
+    pub(super) fn expired(&self, retention_ms: i64, wall: WallMs) -> Vec<(String, i32)> {
+        let old = |since: i64| wall.0.saturating_sub(since) >= retention_ms;
+        let (is_read_by_members, is_left) = match (&self.protocol_type, self.state) {
+            _ if self.managed().is_some() => (true, true),
+            // Nobody was ever in it: each commit counts for itself.
+            (None, State::Empty) => (false, true),
+            (Some(_), State::Empty) => (false, old(self.since.0)),
+            (Some(kind), State::Stable) if kind == "consumer" => (true, true),
+            _ => return Vec::new(),
+        };
+        let over = |(_, committed): &(&(String, i32), &OffsetAndMetadata)| match committed.expires {
+            Some(at) => wall.0 >= at,
+            None => is_left && old(committed.timestamp),
+        };
+        let mut list: Vec<_> = self.offsets.iter().filter(over).map(|(key, _)| key.clone()).collect();
+        if is_read_by_members && !list.is_empty() {
+            match self.subscribed() {
+                Some(topics) => list.retain(|(topic, _)| !topics.contains(topic)),
+                None => list.clear(),
+            }
+        }
+        list
+    }
+
+    /// Records that delete these offsets.
+    pub(super) fn tombstones(&self, partitions: &[(String, i32)]) -> Vec<Record> {
+        partitions
+            .iter()
+            .map(|(topic, partition)| stored::offset_tombstone(&self.name, topic, *partition))
+            .collect()
+    }
+}

@@ -1,0 +1,109 @@
+//! Offsets that are committed in transactions which are open: they count once those are committed (KIP-98, KIP-447).
+
+use std::collections::BTreeMap;
+
+use base::{ProducerId, WallMs};
+
+use super::request::CommitOffset;
+use super::response::OffsetAndMetadata;
+
+/// Offsets that one coordinator keeps for open transactions; beyond it a commit is answered COORDINATOR_NOT_AVAILABLE.
+pub(super) const OPEN_OFFSETS_MAX: usize = 200_000;
+
+/// A topic and a partition.
+type PendingOffsetKey = (String, i32);
+
+/// What is committed in transactions that are open: by producer, group and partition.
+#[derive(Debug, Default)]
+pub(super) struct PendingTxnOffsets {
+    /// `None`: something else was committed there since.
+    by_producer:
+        BTreeMap<ProducerId, BTreeMap<String, BTreeMap<PendingOffsetKey, Option<OffsetAndMetadata>>>>,
+    count: usize,
+}
+
+impl PendingTxnOffsets {
+    pub(super) fn is_full(&self) -> bool {
+        self.count >= OPEN_OFFSETS_MAX
+    }
+
+    pub(super) fn keep(
+        &mut self,
+        producer: ProducerId,
+        group: &str,
+        place: PendingOffsetKey,
+        committed: OffsetAndMetadata,
+    ) {
+        let groups = self.by_producer.entry(producer).or_default();
+        let before = groups.entry(group.to_owned()).or_default().insert(place, Some(committed));
+        self.count += usize::from(before.is_none());
+    }
+
+    /// Something else is committed for a group, or what was is deleted.
+    pub(super) fn pass_over(&mut self, group: &str, place: &PendingOffsetKey) {
+        for offsets in self.by_producer.values_mut().filter_map(|groups| groups.get_mut(group)) {
+            if let Some(open) = offsets.get_mut(place) {
+                *open = None;
+            }
+        }
+    }
+
+    /// A group is deleted.
+    pub(super) fn pass_over_all(&mut self, group: &str) {
+        for offsets in self.by_producer.values_mut().filter_map(|groups| groups.get_mut(group)) {
+            offsets.values_mut().for_each(|open| *open = None);
+        }
+    }
+
+    /// Whether an offset may be another one as soon as a transaction ends.
+    pub(super) fn has(&self, group: &str, place: &PendingOffsetKey) -> bool {
+        self.of(group).any(|offsets| offsets.contains_key(place))
+    }
+
+    /// Where a group has offsets in open transactions.
+    pub(super) fn places(&self, group: &str) -> impl Iterator<Item = &PendingOffsetKey> {
+        self.of(group).flat_map(BTreeMap::keys)
+    }
+
+    fn of(
+        &self,
+        group: &str,
+    ) -> impl Iterator<Item = &BTreeMap<PendingOffsetKey, Option<OffsetAndMetadata>>> {
+        self.by_producer.values().filter_map(move |groups| groups.get(group))
+    }
+
+    /// Every group, and where it has offsets in open transactions.
+    pub(super) fn all(&self) -> impl Iterator<Item = (&String, &PendingOffsetKey)> {
+        let groups = self.by_producer.values().flatten();
+        groups.flat_map(|(group, offsets)| offsets.keys().map(move |place| (group, place)))
+    }
+
+    /// A producer's transaction is over: what was committed in it.
+    pub(super) fn end(&mut self, producer: ProducerId) -> Vec<(String, PendingOffsetKey, OffsetAndMetadata)> {
+        let mut ended = Vec::new();
+        for (group, offsets) in self.by_producer.remove(&producer).into_iter().flatten() {
+            self.count -= offsets.len();
+            let offsets = offsets.into_iter().filter_map(|(place, open)| Some((place, open?)));
+            ended.extend(offsets.map(|(place, committed)| (group.clone(), place, committed)));
+        }
+        ended
+    }
+}
+
+/// Offsets of a group as they are kept.
+pub(super) fn committed(
+    offsets: Vec<CommitOffset>,
+    at: WallMs,
+    expires: Option<i64>,
+) -> impl Iterator<Item = (PendingOffsetKey, OffsetAndMetadata)> {
+    offsets.into_iter().map(move |offset| {
+        let committed = OffsetAndMetadata {
+            offset: offset.offset,
+            leader_epoch: offset.leader_epoch,
+            metadata: offset.metadata,
+            timestamp: at.0,
+            expires,
+        };
+        ((offset.topic, offset.partition), committed)
+    })
+}

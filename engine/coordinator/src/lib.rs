@@ -1,0 +1,12 @@
+//! The state machines of Kafka's coordinators. They take requests and the time, and return responses and records to
+//! append. The `engine` crate drives them and performs their I/O.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | [`group`] | classic, consumer, share and streams groups, and committed offsets |
+//! | [`share`] | the record locks and delivery counts of share partitions |
+//! | [`txn`] | the transaction coordinator |
+
+pub mod group;
+pub mod share;
+pub mod txn;

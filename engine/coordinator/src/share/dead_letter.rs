@@ -1,0 +1,154 @@
+//! Builds the record batches for a dead-letter topic (KIP-1191).
+
+use std::ops::{ControlFlow, Range};
+
+use base::record::{BatchBuilder, BatchHeader, Codec, Record, Records, payload};
+use base::{Offset, WallMs};
+use metadata::config::INFLATED_BYTES_MAX;
+
+use super::snapshot::{DeadLetterCause, DeadLetterRange};
+
+/// A batch takes no more records once it has this size, which bounds the work and memory of one write.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Upper bounds for the lengths and other fields that surround the contents of a record and of a header.
+const RECORD_OVERHEAD: usize = 27;
+const HEADER_OVERHEAD: usize = 10;
+
+/// What all dead letters of one batch have in common.
+#[derive(Clone, Debug)]
+pub struct DeadLetterContext {
+    /// The share group.
+    pub group: String,
+    /// The source topic.
+    pub topic: String,
+    /// The source partition.
+    pub partition: i32,
+    /// The timestamp of the dead letters.
+    pub now: WallMs,
+    /// The largest batch that the dead-letter topic accepts.
+    pub batch_bytes_max: usize,
+}
+
+/// The dead letters for a prefix of the pending records.
+#[derive(Debug)]
+pub struct DeadLetterBatch {
+    /// One record batch.
+    pub bytes: Vec<u8>,
+    /// The source offsets that it covers.
+    pub offsets: Vec<Range<Offset>>,
+    /// The number of its records that lack the original's contents.
+    pub without_copy: usize,
+}
+
+impl DeadLetterBatch {
+    /// Builds a batch for the first of the `pending` records, which are in ascending order.
+    ///
+    /// `originals` holds the source batches from the first pending offset on, and the result ends where they do. If
+    /// it is empty, nothing is copied. A record that is missing or too large gets a dead letter with headers only.
+    /// Returns `None` if even that exceeds the topic's size limit.
+    #[must_use]
+    pub fn build(
+        context: &DeadLetterContext,
+        pending: &[DeadLetterRange],
+        originals: &[u8],
+    ) -> Option<DeadLetterBatch> {
+        let mut builder =
+            Builder { context, batch: BatchBuilder::new(Codec::None), offsets: Vec::new(), without_copy: 0 };
+        let mut pending = pending.iter().flat_map(|range| {
+            (range.offsets.start.0..range.offsets.end.0).map(move |offset| (Offset(offset), range))
+        });
+        // A full batch is not an error: the caller continues with the remaining records.
+        let _ = match originals {
+            [] => pending.try_for_each(|(offset, range)| builder.push(offset, range, None)),
+            _ => builder.push_copies(pending, originals),
+        };
+        let Builder { mut batch, offsets, without_copy, .. } = builder;
+        (batch.count() > 0).then(|| DeadLetterBatch { bytes: batch.finish(), offsets, without_copy })
+    }
+}
+
+struct Builder<'a> {
+    context: &'a DeadLetterContext,
+    batch: BatchBuilder,
+    offsets: Vec<Range<Offset>>,
+    without_copy: usize,
+}
+
+impl Builder<'_> {
+    fn push_copies<'a>(
+        &mut self,
+        pending: impl Iterator<Item = (Offset, &'a DeadLetterRange)>,
+        mut originals: &[u8],
+    ) -> ControlFlow<()> {
+        let mut pending = pending.peekable();
+        while let Some(header) = BatchHeader::peek(originals)
+            && let Some((batch, rest)) =
+                header.total_bytes().and_then(|size| originals.split_at_checked(size))
+        {
+            originals = rest;
+            let end = header.next_offset();
+            if pending.peek().is_none_or(|(offset, _)| *offset >= end) {
+                continue;
+            }
+            let payload = payload(batch, INFLATED_BYTES_MAX).unwrap_or_default();
+            let mut records = Records::of(header, &payload).map_while(Result::ok).peekable();
+            while let Some((offset, range)) = pending.next_if(|(offset, _)| *offset < end) {
+                while records.next_if(|record| record.offset < offset).is_some() {}
+                self.push(offset, range, records.peek().filter(|record| record.offset == offset))?;
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Adds one dead letter, or breaks if the batch is full.
+    fn push(
+        &mut self,
+        offset: Offset,
+        range: &DeadLetterRange,
+        original: Option<&Record<'_>>,
+    ) -> ControlFlow<()> {
+        let context = self.context;
+        let (partition, position, count) =
+            (context.partition.to_string(), offset.to_string(), range.delivery_count.to_string());
+        // Applications may match on these texts, so they are the ones that Kafka sends.
+        let message = match range.cause {
+            DeadLetterCause::Rejected => "Offset rejected by client.",
+            DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
+        };
+        let added = [
+            ("__dlq.errors.topic", context.topic.as_str()),
+            ("__dlq.errors.partition", partition.as_str()),
+            ("__dlq.errors.offset", position.as_str()),
+            ("__dlq.errors.group", context.group.as_str()),
+            ("__dlq.errors.delivery.count", count.as_str()),
+            ("__dlq.errors.message", message),
+        ];
+        let added_bytes: usize =
+            added.iter().map(|(name, value)| HEADER_OVERHEAD + name.len() + value.len()).sum();
+        let size = self.batch.bytes() + RECORD_OVERHEAD + added_bytes;
+        let copy = original.filter(|record| size + content_bytes(record) <= context.batch_bytes_max);
+        let may_fit_alone = original.is_some() && copy.is_none() && self.batch.count() > 0;
+        if may_fit_alone || size > context.batch_bytes_max || self.batch.bytes() >= BATCH_BYTES {
+            return ControlFlow::Break(());
+        }
+        let copied =
+            copy.into_iter().flat_map(|record| record.headers).map(|header| (header.key, header.value));
+        let headers: Vec<_> =
+            copied.chain(added.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())))).collect();
+        let (key, value) = copy.map_or((None, None), |record| (record.key, record.value));
+        self.batch.push(context.now.0, key, value, &headers);
+        self.without_copy += usize::from(copy.is_none());
+        match self.offsets.last_mut() {
+            Some(last) if last.end == offset => last.end = offset.plus(1),
+            _ => self.offsets.push(offset..offset.plus(1)),
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+fn content_bytes(record: &Record<'_>) -> usize {
+    let size = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    let headers = record.headers.map(|header| HEADER_OVERHEAD + header.key.len() + size(header.value));
+    size(record.key) + size(record.value) + headers.sum::<usize>()
+}

@@ -1,0 +1,154 @@
+//! Offsets that are committed in transactions.
+
+use std::time::Duration;
+
+use base::{ProducerEpoch, ProducerId, Verification};
+use coordinator::group::{
+    CommitOffset, Coordinator, Effect, GroupError, GroupRequest, GroupResponse, MemberRef,
+    OffsetCommitRequest, Token, TransactionEnd, TxnContext,
+};
+
+use crate::groups::world::{GROUP, Record, at, settings};
+
+/// What lies in the partition.
+#[derive(Clone)]
+enum Entry {
+    Records(Option<ProducerId>, Vec<Record>),
+    End(ProducerId, bool),
+}
+
+/// A coordinator whose records are durable at once.
+struct Desk {
+    coordinator: Coordinator,
+    log: Vec<Entry>,
+    answers: Vec<GroupResponse>,
+}
+
+const NOW: Duration = Duration::from_secs(1);
+
+impl Desk {
+    fn of(log: Vec<Entry>) -> Desk {
+        let mut coordinator = Coordinator::new(settings());
+        for entry in &log {
+            match entry {
+                Entry::End(producer, committed) => coordinator.replay_end(*producer, *committed),
+                Entry::Records(producer, records) => records.iter().for_each(|(key, value)| {
+                    let value = value.as_deref();
+                    let replayed = match producer {
+                        None => coordinator.replay(key, value),
+                        Some(producer) => coordinator.replay_in_transaction(*producer, key, value),
+                    };
+                    replayed.expect("our own record");
+                }),
+            }
+        }
+        coordinator.loaded(at(NOW));
+        Desk { coordinator, log, answers: Vec::new() }
+    }
+
+    fn ask(&mut self, ask: GroupRequest) -> GroupResponse {
+        let mut out = Vec::new();
+        self.coordinator.ask(at(NOW), Token(0), ask, &mut out);
+        while !out.is_empty() {
+            let mut next = Vec::new();
+            for effect in out {
+                let id = match effect {
+                    Effect::Answer(_, answer) => {
+                        self.answers.push(answer);
+                        continue;
+                    }
+                    Effect::Append(id, records) => {
+                        self.log.push(Entry::Records(None, records));
+                        id
+                    }
+                    Effect::AppendInTransaction(id, transaction, records) => {
+                        self.log.push(Entry::Records(Some(transaction.producer), records));
+                        id
+                    }
+                    Effect::AppendEnd(id, end) => {
+                        self.log.push(Entry::End(end.producer, end.committed));
+                        id
+                    }
+                };
+                self.coordinator.appended(at(NOW), id, Ok(()), &mut next);
+            }
+            out = next;
+        }
+        self.coordinator.check();
+        self.answers.pop().expect("an answer")
+    }
+
+    fn commit(&mut self, producer: Option<i64>, offset: i64) {
+        let who = MemberRef { group: GROUP.to_owned(), generation: -1, ..MemberRef::default() };
+        let offsets = vec![CommitOffset {
+            topic: "orders".to_owned(),
+            partition: 0,
+            offset,
+            leader_epoch: -1,
+            metadata: String::new(),
+        }];
+        let transaction = producer.map(|id| TxnContext {
+            producer: ProducerId(id),
+            epoch: ProducerEpoch(0),
+            verification: Verification::ByEpoch,
+        });
+        let ask = OffsetCommitRequest { who, knows_epochs: true, retention_ms: None, transaction, offsets };
+        assert_eq!(self.ask(GroupRequest::Commit(ask)), GroupResponse::Commit(vec![Ok(())]));
+    }
+
+    fn end(&mut self, producer: i64, committed: bool) {
+        let (producer, epoch) = (ProducerId(producer), ProducerEpoch(0));
+        let end = TransactionEnd { producer, epoch, coordinator_epoch: 0, committed, version: 0 };
+        assert_eq!(self.ask(GroupRequest::EndTransaction(end)), GroupResponse::EndTransaction(Ok(())));
+    }
+
+    /// What is committed, and whether that may change with a transaction. The next start knows the same.
+    fn offset(&self) -> (Option<i64>, bool) {
+        let place = ("orders".to_owned(), 0);
+        let told = |coordinator: &Coordinator| {
+            let fetched = coordinator.fetch(GROUP, Some(std::slice::from_ref(&place))).remove(0);
+            (fetched.committed.map(|c| c.offset), fetched.is_unstable)
+        };
+        let now = told(&self.coordinator);
+        assert_eq!(told(&Desk::of(self.log.clone()).coordinator), now, "the next start knows the same");
+        now
+    }
+}
+
+#[test]
+fn an_offset_counts_once_its_transaction_is_committed_and_never_if_it_is_aborted() {
+    let mut desk = Desk::of(Vec::new());
+    desk.commit(Some(7), 5);
+    assert_eq!(desk.offset(), (None, true));
+    desk.end(7, true);
+    assert_eq!(desk.offset(), (Some(5), false));
+    desk.commit(Some(7), 9);
+    desk.end(8, true);
+    assert_eq!(desk.offset(), (Some(5), true), "another producer's end is none of its business");
+    desk.end(7, false);
+    assert_eq!(desk.offset(), (Some(5), false));
+}
+
+#[test]
+fn what_is_committed_later_stands_above_a_transaction_that_ends_after_it() {
+    let mut desk = Desk::of(Vec::new());
+    desk.commit(Some(7), 5);
+    desk.commit(None, 6);
+    assert_eq!(desk.offset(), (Some(6), true));
+    desk.end(7, true);
+    assert_eq!(desk.offset(), (Some(6), false));
+}
+
+#[test]
+fn a_group_that_is_deleted_takes_the_offsets_of_open_transactions_along() {
+    let mut desk = Desk::of(Vec::new());
+    desk.commit(None, 1);
+    desk.commit(Some(7), 5);
+    assert_eq!(desk.ask(GroupRequest::Delete { group: GROUP.to_owned() }), GroupResponse::Delete(Ok(())));
+    desk.end(7, true);
+    assert_eq!(desk.offset(), (None, false));
+    assert_eq!(
+        desk.ask(GroupRequest::Delete { group: GROUP.to_owned() }),
+        GroupResponse::Delete(Err(GroupError::GroupIdNotFound))
+    );
+}

@@ -1,0 +1,3 @@
+//! Tests of the group coordinator through its public interface.
+
+mod groups;

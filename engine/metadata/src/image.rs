@@ -1,0 +1,540 @@
+//! The cluster at one moment.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::io::Address;
+use base::{NodeId, PartitionKey, ProducerId, TopicId};
+use uuid::Uuid;
+
+use super::access::{Acl, Credentials, Quotas};
+use super::broker::{Broker, BrokerSession};
+use super::delegation::DelegationTokens;
+use super::directories::BrokerDirectory;
+use super::record::{ConfigResource, MetadataRecord};
+use super::topics::{BrokerPartitionCounts, Partition, Topic, Topics};
+use super::voters::VoterSet;
+
+/// A place in the metadata log. Ordered by index; a term never goes back.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Position {
+    /// The entry's number, from 1; 0 is before the first.
+    pub index: u64,
+    /// The quorum's term in which it was proposed.
+    pub term: u64,
+}
+
+/// A record that does not fit the image: the log is not the one that made it.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the fields are in the messages")]
+pub enum ApplyError {
+    #[error("the cluster already exists")]
+    ClusterExists,
+    #[error("topic {name} ({id}) already exists")]
+    TopicExists { id: TopicId, name: String },
+    #[error("unknown topic {id}")]
+    NoTopic { id: TopicId },
+    #[error("partition {key} was created out of order: the topic has {partitions} partitions")]
+    PartitionOrder { key: PartitionKey, partitions: usize },
+    #[error("unknown partition {key}")]
+    NoPartition { key: PartitionKey },
+    #[error(
+        "partition {key} cannot change from epoch {old} (leader epoch {old_leader}) to epoch {epoch} \
+         (leader epoch {leader_epoch})"
+    )]
+    Epoch { key: PartitionKey, epoch: i32, leader_epoch: i32, old: i32, old_leader: i32 },
+    #[error("producer ID block {first}..{next} does not start at the next free ID {expected}")]
+    ProducerIds { first: i64, next: i64, expected: i64 },
+    #[error("the voter set does not match the previous voter change")]
+    Voters,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct State {
+    position: Position,
+    cluster: Option<Uuid>,
+    topics: Topics,
+    brokers: BTreeMap<NodeId, Broker>,
+    sessions: BTreeMap<NodeId, BrokerSession>,
+    addresses: BTreeMap<NodeId, Address>,
+    directories: BTreeMap<NodeId, Arc<[BrokerDirectory]>>,
+    node_configs: BTreeMap<NodeId, BTreeMap<String, String>>,
+    cluster_configs: BTreeMap<String, String>,
+    group_configs: Arc<NamedConfigs>,
+    client_metrics: Arc<NamedConfigs>,
+    next_producer_id: i64,
+    voters: Option<VoterSet>,
+    features: BTreeMap<String, u16>,
+    acls: Arc<BTreeSet<Acl>>,
+    credentials: Arc<Credentials>,
+    quotas: Arc<Quotas>,
+    tokens: Arc<DelegationTokens>,
+}
+
+/// The feature that says how transactions end.
+pub const TRANSACTION_VERSION: &str = "transaction.version";
+
+/// Its highest level: each end raises the producer's epoch.
+pub const TRANSACTION_VERSION_MAX: u16 = 2;
+
+/// The settings of groups or client metrics subscriptions, by resource name and setting name.
+pub type NamedConfigs = BTreeMap<String, BTreeMap<String, String>>;
+
+/// The cluster at one moment: immutable for whoever holds it, cheap to clone and to send.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Image(Arc<State>);
+
+impl Image {
+    /// The last entry that was applied.
+    #[must_use]
+    pub fn position(&self) -> Position {
+        self.0.position
+    }
+
+    /// The cluster's id, once it was created.
+    #[must_use]
+    pub fn cluster(&self) -> Option<Uuid> {
+        self.0.cluster
+    }
+
+    /// A topic by its name.
+    #[must_use]
+    pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.0.topics.by_name(name)
+    }
+
+    /// A topic by its id.
+    #[must_use]
+    pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.0.topics.by_id(id)
+    }
+
+    /// All topics, by name.
+    pub fn topics(&self) -> impl ExactSizeIterator<Item = &Arc<Topic>> {
+        self.0.topics.unsettled_or(true)
+    }
+
+    /// The topics with a partition whose replicas are on their way, or that its preferred leader does not lead, by name.
+    pub fn unsettled_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.0.topics.unsettled_or(false)
+    }
+
+    /// Every topic with a partition that no live broker leads, and perhaps more, by name.
+    pub fn unled_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.0.topics.unsettled_or(self.shares().any(|(node, share)| share.leads > 0 && !self.is_live(node)))
+    }
+
+    /// Every topic that is not in `other` as it is here, and a few more, in no order; all of them without `other`.
+    pub fn topics_unlike<'a>(&'a self, other: Option<&'a Image>) -> impl Iterator<Item = &'a Arc<Topic>> {
+        self.0.topics.unshared(other.map(|other| &other.0.topics))
+    }
+
+    /// How many partitions a broker leads.
+    #[must_use]
+    pub fn led_by(&self, node: NodeId) -> usize {
+        self.0.topics.shares().get(&node).map_or(0, |share| share.leads)
+    }
+
+    /// What each broker has that has anything, by id.
+    pub fn shares(&self) -> impl Iterator<Item = (NodeId, &BrokerPartitionCounts)> {
+        self.0.topics.shares().iter().map(|(node, share)| (*node, &**share))
+    }
+
+    /// The topic whose name is this one, or is [the same](super::folded) but for `.` and `_`.
+    #[must_use]
+    pub fn topic_spelled_like(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.0.topics.spelled_like(name)
+    }
+
+    /// The topics whose names come behind that one, by name.
+    pub fn topics_after<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<Topic>> + use<'a> {
+        self.0.topics.after(name)
+    }
+
+    /// A partition.
+    #[must_use]
+    pub fn partition(&self, key: PartitionKey) -> Option<&Partition> {
+        self.topic_by_id(key.topic)?.partitions.get(usize::try_from(key.index).ok()?)
+    }
+
+    /// A broker.
+    #[must_use]
+    pub fn broker(&self, node: NodeId) -> Option<&Broker> {
+        self.0.brokers.get(&node)
+    }
+
+    /// All brokers, by id.
+    pub fn brokers(&self) -> impl ExactSizeIterator<Item = (NodeId, &Broker)> {
+        self.0.brokers.iter().map(|(node, broker)| (*node, broker))
+    }
+
+    /// The newest life of a broker; `None` for one that has always been alone.
+    #[must_use]
+    pub fn session(&self, node: NodeId) -> Option<&BrokerSession> {
+        self.0.sessions.get(&node)
+    }
+
+    /// The incarnation that a broker registered last.
+    #[must_use]
+    pub fn incarnation(&self, node: NodeId) -> Option<Uuid> {
+        self.session(node).map(|session| session.incarnation)
+    }
+
+    /// The newest lives of all brokers that have others beside them, by id.
+    pub fn sessions(&self) -> impl ExactSizeIterator<Item = (NodeId, &BrokerSession)> {
+        self.0.sessions.iter().map(|(node, session)| (*node, session))
+    }
+
+    /// Where a broker takes connections of others; `None` for one that has always been alone.
+    #[must_use]
+    pub fn address(&self, node: NodeId) -> Option<&Address> {
+        self.0.addresses.get(&node)
+    }
+
+    /// A broker's log directories, the metadata directory first. Empty if it has only that one.
+    #[must_use]
+    pub fn directories(&self, node: NodeId) -> &[BrokerDirectory] {
+        self.0.directories.get(&node).map_or(&[], |directories| directories)
+    }
+
+    /// A broker's partition counts, or `None` if it has no replicas.
+    #[must_use]
+    pub fn share(&self, node: NodeId) -> Option<&BrokerPartitionCounts> {
+        self.0.topics.shares().get(&node).map(|share| &**share)
+    }
+
+    /// Whether a broker is there for clients and other brokers.
+    #[must_use]
+    pub fn is_live(&self, node: NodeId) -> bool {
+        self.0.brokers.contains_key(&node) && self.session(node).is_none_or(|session| !session.is_fenced)
+    }
+
+    /// What was set for a resource while brokers ran; `None` for a topic that does not exist.
+    #[must_use]
+    pub fn configs(&self, resource: ConfigResource) -> Option<&BTreeMap<String, String>> {
+        const NOTHING: &BTreeMap<String, String> = &BTreeMap::new();
+        match resource {
+            ConfigResource::Topic(id) => self.topic_by_id(id).map(|t| &t.configs),
+            ConfigResource::Broker(node) => Some(self.0.node_configs.get(&node).unwrap_or(NOTHING)),
+            ConfigResource::AllBrokers => Some(&self.0.cluster_configs),
+        }
+    }
+
+    /// What was set for groups, of those for which anything was. Another one whenever it changes.
+    #[must_use]
+    pub fn group_configs(&self) -> &Arc<NamedConfigs> {
+        &self.0.group_configs
+    }
+
+    /// The client metrics subscriptions (KIP-714). A subscription exists while it has a setting.
+    #[must_use]
+    pub fn client_metrics(&self) -> &Arc<NamedConfigs> {
+        &self.0.client_metrics
+    }
+
+    /// The level of `transaction.version` (KIP-890): the newest, unless it was set.
+    #[must_use]
+    pub fn transaction_version(&self) -> i16 {
+        let level = self.0.features.get(TRANSACTION_VERSION).copied().unwrap_or(TRANSACTION_VERSION_MAX);
+        level.min(TRANSACTION_VERSION_MAX) as i16
+    }
+
+    /// Who may do what. Another one whenever it changes.
+    #[must_use]
+    pub fn acls(&self) -> &Arc<BTreeSet<Acl>> {
+        &self.0.acls
+    }
+
+    /// Who proves which password how.
+    #[must_use]
+    pub fn credentials(&self) -> &Credentials {
+        &self.0.credentials
+    }
+
+    /// How much each may take. Another one whenever it changes.
+    #[must_use]
+    pub fn quotas(&self) -> &Arc<Quotas> {
+        &self.0.quotas
+    }
+
+    /// Delegation tokens, some of which may have ended.
+    #[must_use]
+    pub fn tokens(&self) -> &DelegationTokens {
+        &self.0.tokens
+    }
+
+    /// The level that a feature was last set to.
+    #[must_use]
+    pub fn feature(&self, name: &str) -> Option<u16> {
+        self.0.features.get(name).copied()
+    }
+
+    /// The first producer id that nobody was given.
+    #[must_use]
+    pub fn next_producer_id(&self) -> ProducerId {
+        ProducerId(self.0.next_producer_id)
+    }
+
+    /// Who votes on the metadata; `None` where that has never changed since the founding.
+    #[must_use]
+    pub fn voters(&self) -> Option<&VoterSet> {
+        self.0.voters.as_ref()
+    }
+
+    /// Makes one change. Copies the image first if someone else holds it.
+    ///
+    /// # Errors
+    /// The record does not fit; nothing is changed then.
+    pub fn apply(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
+        self.check(record)?;
+        let state = Arc::make_mut(&mut self.0);
+        match record {
+            MetadataRecord::ClusterCreated { cluster } => state.cluster = Some(*cluster),
+            MetadataRecord::BrokerRegistered { node, broker } => {
+                state.brokers.insert(*node, broker.clone());
+            }
+            MetadataRecord::BrokerSession { node, session } => {
+                state.sessions.insert(*node, *session);
+            }
+            MetadataRecord::BrokerAddress { node, address } => {
+                state.addresses.insert(*node, address.clone());
+            }
+            MetadataRecord::BrokerUnregistered { node } => {
+                state.brokers.remove(node);
+                state.sessions.remove(node);
+                state.addresses.remove(node);
+                state.directories.remove(node);
+            }
+            MetadataRecord::BrokerDirectories { node, directories } if directories.is_empty() => {
+                state.directories.remove(node);
+            }
+            MetadataRecord::BrokerDirectories { node, directories } => {
+                state.directories.insert(*node, directories.as_slice().into());
+            }
+            MetadataRecord::TopicCreated { id, name } => state.topics.create(*id, name),
+            MetadataRecord::PartitionCreated { key, state: partition }
+            | MetadataRecord::PartitionChanged { key, state: partition } => state.topics.set(*key, partition),
+            MetadataRecord::TopicDeleted { id } => state.topics.delete(*id),
+            MetadataRecord::ConfigSet { resource, name, value } => {
+                state.configs_mut(*resource).insert(name.clone(), value.clone());
+            }
+            MetadataRecord::ConfigRemoved { resource, name } => {
+                state.configs_mut(*resource).remove(name);
+                if let ConfigResource::Broker(node) = resource
+                    && state.node_configs.get(node).is_some_and(BTreeMap::is_empty)
+                {
+                    state.node_configs.remove(node);
+                }
+            }
+            MetadataRecord::ProducerIdsAllocated { next, .. } => state.next_producer_id = next.0,
+            MetadataRecord::VotersChanged { set } => state.voters = Some(set.clone()),
+            MetadataRecord::FeatureSet { name, level } => {
+                state.features.insert(name.clone(), *level);
+            }
+            MetadataRecord::GroupConfigSet { group, name, value } => {
+                set_named(&mut state.group_configs, group, name, value);
+            }
+            MetadataRecord::GroupConfigRemoved { group, name } => {
+                remove_named(&mut state.group_configs, group, name);
+            }
+            MetadataRecord::ClientMetricsSet { subscription, name, value } => {
+                set_named(&mut state.client_metrics, subscription, name, value);
+            }
+            MetadataRecord::ClientMetricsRemoved { subscription, name } => {
+                remove_named(&mut state.client_metrics, subscription, name);
+            }
+            MetadataRecord::AclAdded { acl } => {
+                Arc::make_mut(&mut state.acls).insert(acl.clone());
+            }
+            MetadataRecord::AclRemoved { acl } => {
+                Arc::make_mut(&mut state.acls).remove(acl);
+            }
+            MetadataRecord::CredentialSet { key, credential } => {
+                Arc::make_mut(&mut state.credentials).insert(key.clone(), credential.clone());
+            }
+            MetadataRecord::CredentialRemoved { key } => {
+                Arc::make_mut(&mut state.credentials).remove(key);
+            }
+            MetadataRecord::TokenSet { token } => {
+                Arc::make_mut(&mut state.tokens).insert(token.id.clone(), token.clone());
+            }
+            MetadataRecord::TokenRemoved { id } => {
+                Arc::make_mut(&mut state.tokens).remove(id);
+            }
+            MetadataRecord::QuotaSet { entity, name, amount } => {
+                let quotas = Arc::make_mut(&mut state.quotas);
+                quotas.entry(entity.clone()).or_default().insert(name.clone(), *amount);
+            }
+            MetadataRecord::QuotaRemoved { entity, name } => {
+                let quotas = Arc::make_mut(&mut state.quotas);
+                if let Some(amounts) = quotas.get_mut(entity) {
+                    amounts.remove(name);
+                    if amounts.is_empty() {
+                        quotas.remove(entity);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the state of an existing partition without a record. The result must never be stored or replicated.
+    pub fn override_partition(&mut self, key: PartitionKey, state: &Partition) {
+        Arc::make_mut(&mut self.0).topics.set(key, state);
+    }
+
+    /// Says that everything up to an entry is applied.
+    pub fn advance(&mut self, position: Position) {
+        Arc::make_mut(&mut self.0).position = position;
+    }
+
+    /// The records that make this image out of an empty one.
+    #[must_use]
+    pub fn to_records(&self) -> Vec<MetadataRecord> {
+        let state = &*self.0;
+        let mut out: Vec<MetadataRecord> =
+            state.cluster.iter().map(|&cluster| MetadataRecord::ClusterCreated { cluster }).collect();
+        out.extend(state.voters.iter().map(|set| MetadataRecord::VotersChanged { set: set.clone() }));
+        for (&node, broker) in &state.brokers {
+            out.push(MetadataRecord::BrokerRegistered { node, broker: broker.clone() });
+        }
+        let sessions = state.sessions.iter();
+        out.extend(sessions.map(|(&node, &session)| MetadataRecord::BrokerSession { node, session }));
+        for (&node, address) in &state.addresses {
+            out.push(MetadataRecord::BrokerAddress { node, address: address.clone() });
+        }
+        for (&node, directories) in &state.directories {
+            out.push(MetadataRecord::BrokerDirectories { node, directories: directories.to_vec() });
+        }
+        let config = |resource, (name, value): (&String, &String)| MetadataRecord::ConfigSet {
+            resource,
+            name: name.clone(),
+            value: value.clone(),
+        };
+        for topic in self.topics() {
+            out.push(MetadataRecord::TopicCreated { id: topic.id, name: topic.name.clone() });
+            for (key, partition) in topic.keyed() {
+                out.push(MetadataRecord::PartitionCreated { key, state: partition.clone() });
+            }
+            out.extend(topic.configs.iter().map(|kv| config(ConfigResource::Topic(topic.id), kv)));
+        }
+        for (&node, configs) in &state.node_configs {
+            out.extend(configs.iter().map(|kv| config(ConfigResource::Broker(node), kv)));
+        }
+        out.extend(state.cluster_configs.iter().map(|kv| config(ConfigResource::AllBrokers, kv)));
+        for (group, configs) in &*state.group_configs {
+            out.extend(configs.iter().map(|(name, value)| MetadataRecord::GroupConfigSet {
+                group: group.clone(),
+                name: name.clone(),
+                value: value.clone(),
+            }));
+        }
+        out.extend(
+            state
+                .features
+                .iter()
+                .map(|(name, &level)| MetadataRecord::FeatureSet { name: name.clone(), level }),
+        );
+        for (subscription, configs) in &*state.client_metrics {
+            out.extend(configs.iter().map(|(name, value)| MetadataRecord::ClientMetricsSet {
+                subscription: subscription.clone(),
+                name: name.clone(),
+                value: value.clone(),
+            }));
+        }
+        out.extend(state.acls.iter().map(|acl| MetadataRecord::AclAdded { acl: acl.clone() }));
+        out.extend(state.credentials.iter().map(|(key, credential)| MetadataRecord::CredentialSet {
+            key: key.clone(),
+            credential: credential.clone(),
+        }));
+        out.extend(state.tokens.values().map(|token| MetadataRecord::TokenSet { token: token.clone() }));
+        for (entity, amounts) in &*state.quotas {
+            out.extend(amounts.iter().map(|(name, &amount)| MetadataRecord::QuotaSet {
+                entity: entity.clone(),
+                name: name.clone(),
+                amount,
+            }));
+        }
+        if state.next_producer_id > 0 {
+            out.push(MetadataRecord::ProducerIdsAllocated {
+                node: NodeId(-1),
+                first: ProducerId(0),
+                next: ProducerId(state.next_producer_id),
+            });
+        }
+        out
+    }
+
+    fn check(&self, record: &MetadataRecord) -> Result<(), ApplyError> {
+        let topic = |id: TopicId| self.topic_by_id(id).ok_or(ApplyError::NoTopic { id });
+        match record {
+            MetadataRecord::ClusterCreated { .. } if self.0.cluster.is_some() => {
+                Err(ApplyError::ClusterExists)
+            }
+            MetadataRecord::TopicCreated { id, name }
+                if self.topic(name).is_some() || self.topic_by_id(*id).is_some() =>
+            {
+                Err(ApplyError::TopicExists { id: *id, name: name.clone() })
+            }
+            MetadataRecord::PartitionCreated { key, .. } => {
+                let partitions = topic(key.topic)?.partitions.len();
+                let fits = usize::try_from(key.index) == Ok(partitions);
+                if fits { Ok(()) } else { Err(ApplyError::PartitionOrder { key: *key, partitions }) }
+            }
+            MetadataRecord::PartitionChanged { key, state: new } => {
+                let old = self.partition(*key).ok_or(ApplyError::NoPartition { key: *key })?;
+                let follows = old.partition_epoch.checked_add(1) == Some(new.partition_epoch);
+                if follows && new.leader_epoch >= old.leader_epoch {
+                    return Ok(());
+                }
+                Err(ApplyError::Epoch {
+                    key: *key,
+                    epoch: new.partition_epoch,
+                    leader_epoch: new.leader_epoch.0,
+                    old: old.partition_epoch,
+                    old_leader: old.leader_epoch.0,
+                })
+            }
+            MetadataRecord::TopicDeleted { id } => topic(*id).map(|_| ()),
+            MetadataRecord::ConfigSet { resource: ConfigResource::Topic(id), .. }
+            | MetadataRecord::ConfigRemoved { resource: ConfigResource::Topic(id), .. } => {
+                topic(*id).map(|_| ())
+            }
+            MetadataRecord::ProducerIdsAllocated { first, next, .. } => {
+                let expected = self.0.next_producer_id;
+                let fits = first.0 == expected && next.0 > first.0;
+                if fits {
+                    Ok(())
+                } else {
+                    Err(ApplyError::ProducerIds { first: first.0, next: next.0, expected })
+                }
+            }
+            MetadataRecord::VotersChanged { set } if !set.follows(self.voters()) => Err(ApplyError::Voters),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn set_named(all: &mut Arc<NamedConfigs>, resource: &str, name: &str, value: &str) {
+    Arc::make_mut(all).entry(resource.to_owned()).or_default().insert(name.to_owned(), value.to_owned());
+}
+
+fn remove_named(all: &mut Arc<NamedConfigs>, resource: &str, name: &str) {
+    let all = Arc::make_mut(all);
+    if let Some(configs) = all.get_mut(resource) {
+        configs.remove(name);
+        if configs.is_empty() {
+            all.remove(resource);
+        }
+    }
+}
+
+impl State {
+    fn configs_mut(&mut self, resource: ConfigResource) -> &mut BTreeMap<String, String> {
+        match resource {
+            ConfigResource::Topic(id) => self.topics.configs_mut(id),
+            ConfigResource::Broker(node) => self.node_configs.entry(node).or_default(),
+            ConfigResource::AllBrokers => &mut self.cluster_configs,
+        }
+    }
+}

@@ -1,0 +1,465 @@
+//! The files of the metadata log on a disk: what is written. What of it is committed, and so applied, the
+//! [quorum](crate::quorum) says.
+
+use std::ops::DerefMut;
+
+use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, FileName, IO_BYTES_MAX, Open, write_again};
+use base::{Site, TopicId, buggify};
+
+use super::ballot::{BALLOT_BYTES_MAX, Ballot, decode_ballot, encode_ballot};
+use super::image::{ApplyError, Image};
+use super::paths::dir;
+use super::record::MetadataRecord;
+use super::storage::{self, EncodedEntry, Entry, FRAME_BYTES_MAX, LogFileEnd, StorageError};
+use super::voters::ReplicaKey;
+
+/// A log file of at least this many bytes is followed by a snapshot and a new file.
+pub const LOG_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+/// Where the snapshot cannot be written (a full disk), the log goes on to here, so that topics can
+/// still be deleted; then appends are refused.
+const LOG_BYTES_HARD_MAX: u64 = 4 * LOG_BYTES_MAX;
+
+/// The largest snapshot that is read back, bytes.
+pub const SNAPSHOT_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// Why the metadata cannot be read.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the fields are in the messages")]
+pub enum OpenError {
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error("{file}: {error}")]
+    Storage { file: FileName, error: StorageError },
+    #[error("{file} is corrupt at byte {at}: acknowledged changes follow at byte {intact_at}")]
+    Damaged { file: FileName, at: u64, intact_at: u64 },
+    #[error("{file} has a gap: expected entry {expected}, found entry {got}")]
+    Gap { file: FileName, expected: u64, got: u64 },
+    #[error("failed to apply metadata entry {index}: {error}")]
+    Unfit { index: u64, error: ApplyError },
+    #[error("{file} is too large to be valid ({len} bytes)")]
+    TooLarge { file: FileName, len: u64 },
+    #[error("{file} is missing or corrupt, so this voter's Raft term and vote are unknown")]
+    NoBallot { file: FileName },
+    #[error(
+        "{file} does not match the configured voters: this data directory belongs to the quorum of \
+        brokers {nodes:?}"
+    )]
+    OtherVoters { file: FileName, nodes: Vec<i32> },
+    #[error(
+        "this data directory belongs to a cluster of several brokers: set interbroker.listen to its \
+        previous value"
+    )]
+    HasOthers,
+    #[error(
+        "the metadata log has lost committed entries: it ends at entry {end}, but entry {committed} was \
+        committed"
+    )]
+    Lost { end: u64, committed: u64 },
+    #[error("the metadata log is missing or empty, but the data directory has journals")]
+    Missing,
+}
+
+impl OpenError {
+    /// Whether a file is corrupt, unreadable or missing, so that an intact copy helps. Files of a newer version are not corrupt.
+    #[must_use]
+    pub fn is_corruption(&self) -> bool {
+        match self {
+            OpenError::Disk(error) => {
+                error.op == DiskOp::Read && matches!(error.fault, DiskFault::Io | DiskFault::TooLarge)
+            }
+            OpenError::Storage { error, .. } => {
+                matches!(error, StorageError::SnapshotDamaged | StorageError::Order { .. })
+            }
+            OpenError::Damaged { .. }
+            | OpenError::Gap { .. }
+            | OpenError::Unfit { .. }
+            | OpenError::TooLarge { .. }
+            | OpenError::NoBallot { .. }
+            | OpenError::Lost { .. }
+            | OpenError::Missing => true,
+            OpenError::OtherVoters { .. } | OpenError::HasOthers => false,
+        }
+    }
+
+    /// What the operator can do when this error stops a start, as a suffix for the message.
+    #[must_use]
+    pub fn remedy(&self) -> &'static str {
+        match self {
+            OpenError::OtherVoters { .. } | OpenError::HasOthers => {
+                ". To read its records without the other brokers, set server.read_only=true. If the quorum is lost for good, \
+                 run `ringlog cluster recover`"
+            }
+            _ if self.is_corruption() => {
+                ". No other broker provided a copy: if this broker belongs to a cluster, start it with its cluster settings \
+                 while the others run; otherwise restore the data directory from a backup (`ringlog log dump` still reads \
+                 its segments)"
+            }
+            _ => "",
+        }
+    }
+}
+
+/// Why a change was not made.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum AppendError {
+    /// The records do not fit the image; nothing was written.
+    #[error(transparent)]
+    Unfit(#[from] ApplyError),
+    /// The records are more than one append may hold; nothing was written.
+    #[error("a metadata change of {bytes} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes")]
+    TooLarge {
+        /// What they need.
+        bytes: usize,
+    },
+    /// This voter does not lead the quorum; nothing was written.
+    #[error("this broker is not the active controller")]
+    NotLeader,
+    /// Writing failed. The change is void once the next one is made; if the process ends before that, the next open
+    /// may find it. For lack of space nothing has changed.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+}
+
+/// What an opened log holds; all of it is durable.
+#[derive(Debug)]
+pub struct RecoveredMetadataLog {
+    /// The snapshot.
+    pub image: Image,
+    /// The entries above it, one after the other.
+    pub entries: Vec<Entry>,
+    /// The voter's memory beside the log, where there is one: its ballot, and who votes.
+    pub ballot: Option<(Ballot, Vec<ReplicaKey>)>,
+    /// Topics that the snapshot does not hold because entries deleted them that are still there.
+    pub deleted: Vec<TopicId>,
+}
+
+/// The metadata log, open for one writer.
+pub struct MetadataLog<D: Disk> {
+    disk: D,
+    file: D::File,
+    name: FileName,
+    end: u64,
+    /// A write behind `end` failed: nobody knows what the file holds there.
+    failed: bool,
+    snapshot_error: Option<DiskError>,
+}
+
+impl<D: Disk> MetadataLog<D> {
+    /// Reads snapshot and log, and cuts off a torn end.
+    ///
+    /// # Errors
+    /// The disk's, and damage: nothing is guessed.
+    pub async fn open(disk: D) -> Result<(MetadataLog<D>, RecoveredMetadataLog), OpenError> {
+        disk.make_dir(&dir()).await?;
+        let ballot = read_ballot(&disk).await?;
+        MetadataLog::open_with(disk, ballot).await
+    }
+
+    /// As [`MetadataLog::open`], for a caller that has read the ballot.
+    pub(super) async fn open_with(
+        disk: D,
+        ballot: Option<(Ballot, Vec<ReplicaKey>)>,
+    ) -> Result<(MetadataLog<D>, RecoveredMetadataLog), OpenError> {
+        let image = match disk.read_small(&snapshot_name(), SNAPSHOT_BYTES_MAX).await? {
+            None => Image::default(),
+            Some(bytes) => storage::decode_snapshot(&bytes)
+                .map_err(|error| OpenError::Storage { file: snapshot_name(), error })?,
+        };
+        let base = image.position();
+        let mut last: Option<(FileName, D::File, u64)> = None;
+        let mut entries = Vec::new();
+        for (name, len) in log_files(&disk).await? {
+            // A file before the last holds nothing above the snapshot, unless the step to a new file
+            // was cut short.
+            let covered = entries.last().is_none_or(|entry: &Entry| entry.position.index <= base.index);
+            if let Some((older, _, _)) = last.take().filter(|_| covered) {
+                disk.remove(&older).await?;
+            }
+            let file = disk.open(&name, Open::Existing).await?;
+            let (more, end) = read_log(&disk, &name, &file, len).await?;
+            storage::join(&mut entries, more)
+                .map_err(|error| OpenError::Storage { file: name.clone(), error })?;
+            last = Some((name, file, end));
+        }
+        // A snapshot of the leader's took the place of a log that was not the leader's, and the step to a new file was cut
+        // short: what follows there follows something else.
+        let is_stale = |e: &Entry| e.position.index == base.index && e.position.term != base.term;
+        if entries.iter().any(is_stale) {
+            (last, entries) = (None, Vec::new());
+            remove_stale(&disk).await?;
+        }
+        let (name, file, end) = match last {
+            Some(found) => {
+                // A process that was killed may have just made the file: its name would go with the power, and take all that
+                // is written from now on with it.
+                disk.sync_dir(&dir()).await?;
+                found
+            }
+            None => create_file(&disk, log_name(base.index + 1)).await?,
+        };
+        let above = entries.split_off(entries.partition_point(|e| e.position.index <= base.index));
+        for (expected, got) in (base.index + 1..).zip(above.iter().map(|entry| entry.position.index)) {
+            if got != expected {
+                return Err(OpenError::Gap { file: name, expected, got });
+            }
+        }
+        let deleted = entries.iter().flat_map(|entry| deleted_topics(&entry.records)).collect();
+        let log = MetadataLog { disk, file, name, end, failed: false, snapshot_error: None };
+        Ok((log, RecoveredMetadataLog { image, entries: above, ballot, deleted }))
+    }
+
+    /// Why the last snapshot could not be written, if it could not.
+    #[must_use]
+    pub fn snapshot_error(&self) -> Option<&DiskError> {
+        self.snapshot_error.as_ref()
+    }
+
+    /// Appends entries, which are durable when this returns: each replaces what was at its index and behind it. `applied` and the
+    /// written entries `behind` it are what another file begins with, where this one is full or has failed.
+    ///
+    /// # Errors
+    /// The disk's. Whether the entries are there is open then, until the next write: it begins without them.
+    pub async fn write(
+        &mut self,
+        entries: &[EncodedEntry],
+        applied: &Image,
+        behind: &[EncodedEntry],
+    ) -> Result<(), AppendError> {
+        if self.failed {
+            self.snapshot(applied, behind).await?;
+        }
+        if self.end >= LOG_BYTES_MAX || (self.end > 0 && buggify(Site::MetadataLogFull)) {
+            let snapshot = self.snapshot(applied, behind).await;
+            self.snapshot_error = snapshot.err();
+            if let Some(error) = self.snapshot_error.clone().filter(|_| self.end >= LOG_BYTES_HARD_MAX) {
+                return Err(error.into());
+            }
+        }
+        let mut rest = entries;
+        while !rest.is_empty() {
+            let (frame, after) = rest.split_at(storage::frame_entries(rest));
+            let chunks = chunks(&self.disk, &storage::encode_frame(frame));
+            self.failed = true;
+            let written = append(&self.disk, &self.file, self.end, chunks).await;
+            // What has no space is not there: the frame is not whole, and the next one is written over it.
+            let in_doubt = |e: &DiskError| e.fault != DiskFault::NoSpace || e.op == DiskOp::Flush;
+            self.failed = written.as_ref().is_err_and(in_doubt);
+            self.end = written?;
+            rest = after;
+        }
+        Ok(())
+    }
+
+    /// Remembers a term, a vote and who votes: durable when this returns.
+    ///
+    /// # Errors
+    /// The disk's. The old ones may have stayed.
+    pub async fn write_ballot(&self, ballot: &Ballot, voters: &[ReplicaKey]) -> Result<(), DiskError> {
+        self.disk.replace(&ballot_name(), encode_ballot(ballot, voters)).await
+    }
+
+    /// Writes what is applied as the snapshot and begins a new log file with the entries `behind` it. On an error the old file
+    /// goes on. After a failed write this makes what failed void, whatever of it is in the old file or lands there yet.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub async fn snapshot(&mut self, applied: &Image, behind: &[EncodedEntry]) -> Result<(), DiskError> {
+        self.write_snapshot(applied).await?;
+        if self.end == 0 && !self.failed {
+            return Ok(());
+        }
+        let name = log_name(applied.position().index + 1);
+        if self.failed && behind.is_empty() {
+            // Everything else in it is in the snapshot, and the next file may get its name.
+            remove_older(&self.disk, None).await?;
+        }
+        let (name, file, end) = if behind.is_empty() {
+            create_file(&self.disk, name).await?
+        } else {
+            create_with(&self.disk, name, behind).await?
+        };
+        (self.name, self.file, self.end, self.failed) = (name, file, end, false);
+        // Left behind, they cost space only: every entry in them is in the snapshot, or replaced.
+        remove_older(&self.disk, Some(&self.name)).await
+    }
+
+    /// Begins anew with a snapshot that the leader has sent: nothing of the log before counts any more.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub async fn install(&mut self, image: &Image) -> Result<(), DiskError> {
+        self.failed = true;
+        self.write_snapshot(image).await?;
+        remove_stale(&self.disk).await?;
+        let (name, file, end) = create_file(&self.disk, log_name(image.position().index + 1)).await?;
+        (self.name, self.file, self.end, self.failed) = (name, file, end, false);
+        Ok(())
+    }
+
+    /// One that no start would read back is not written.
+    async fn write_snapshot(&self, image: &Image) -> Result<(), DiskError> {
+        let (file, snapshot) = (snapshot_name(), storage::encode_snapshot(image));
+        if snapshot.len() > SNAPSHOT_BYTES_MAX {
+            return Err(DiskError { op: DiskOp::Replace, file, fault: DiskFault::TooLarge, errno: 0 });
+        }
+        self.disk.replace(&file, snapshot).await
+    }
+}
+
+/// The topics that these records delete.
+pub fn deleted_topics(records: &[MetadataRecord]) -> impl Iterator<Item = TopicId> {
+    records.iter().filter_map(|record| match record {
+        MetadataRecord::TopicDeleted { id } => Some(*id),
+        _ => None,
+    })
+}
+
+const LOG_PREFIX: &str = "log-";
+
+pub(super) fn snapshot_name() -> FileName {
+    dir().join("snapshot")
+}
+
+/// Returns the name of the file that stores the voter's Raft term and vote.
+pub fn ballot_name() -> FileName {
+    dir().join("quorum")
+}
+
+pub(super) async fn read_ballot<D: Disk>(disk: &D) -> Result<Option<(Ballot, Vec<ReplicaKey>)>, OpenError> {
+    let bytes = disk.read_small(&ballot_name(), BALLOT_BYTES_MAX).await?;
+    bytes.map(|bytes| decode_ballot(&bytes).ok_or(OpenError::NoBallot { file: ballot_name() })).transpose()
+}
+
+fn log_name(first: u64) -> FileName {
+    dir().join(format_args!("{LOG_PREFIX}{first:020}"))
+}
+
+pub(super) async fn log_files<D: Disk>(disk: &D) -> Result<Vec<(FileName, u64)>, DiskError> {
+    let all = disk.list(&dir()).await?.into_iter();
+    let logs = all.filter(|e| !e.is_dir && e.name.base().starts_with(LOG_PREFIX));
+    Ok(logs.map(|e| (e.name, e.len)).collect())
+}
+
+/// Removes every log file but this one, whose entries go on behind theirs. The oldest first: a later file may have replaced what an
+/// earlier one ends with, and that must not come back.
+async fn remove_older<D: Disk>(disk: &D, kept: Option<&FileName>) -> Result<(), DiskError> {
+    let all = log_files(disk).await?.into_iter().map(|(name, _)| name);
+    remove_in_order(disk, all.filter(|name| Some(name) != kept)).await
+}
+
+/// Removes a log that does not go on from the snapshot. The newest file first: what follows the snapshot's index must not
+/// outlive the entry there, which tells that it does not belong to it.
+async fn remove_stale<D: Disk>(disk: &D) -> Result<(), DiskError> {
+    let all = log_files(disk).await?.into_iter().map(|(name, _)| name);
+    remove_in_order(disk, all.rev()).await
+}
+
+/// None goes before those ahead of it, whatever happens meanwhile.
+async fn remove_in_order<D: Disk>(disk: &D, names: impl Iterator<Item = FileName>) -> Result<(), DiskError> {
+    for (nth, name) in names.enumerate() {
+        if nth > 0 {
+            disk.sync_dir(&dir()).await?;
+        }
+        disk.remove(&name).await?;
+    }
+    Ok(())
+}
+
+async fn create_file<D: Disk>(disk: &D, name: FileName) -> Result<(FileName, D::File, u64), DiskError> {
+    let file = disk.open(&name, Open::OrCreate).await?;
+    disk.sync_dir(&dir()).await?;
+    Ok((name, file, 0))
+}
+
+/// A new log file that gets its name once these entries are in it: one of that name may hold them still.
+async fn create_with<D: Disk>(
+    disk: &D,
+    name: FileName,
+    entries: &[EncodedEntry],
+) -> Result<(FileName, D::File, u64), DiskError> {
+    let made = dir().join("next-log");
+    disk.remove(&made).await?;
+    let file = disk.open(&made, Open::OrCreate).await?;
+    let (mut end, mut rest) = (0, entries);
+    while !rest.is_empty() {
+        let (frame, after) = rest.split_at(storage::frame_entries(rest));
+        let chunks = chunks(disk, &storage::encode_frame(frame));
+        end = append(disk, &file, end, chunks).await?;
+        rest = after;
+    }
+    disk.rename(&made, &name).await?;
+    disk.sync_dir(&dir()).await?;
+    Ok((name, file, end))
+}
+
+/// Writes a frame and flushes it; where it ends.
+async fn append<D: Disk>(
+    disk: &D,
+    file: &D::File,
+    mut at: u64,
+    frame: Vec<D::Chunk>,
+) -> Result<u64, DiskError> {
+    for chunk in frame {
+        let len = chunk.len() as u64;
+        disk.write(file, at, chunk).await?;
+        at += len;
+    }
+    disk.flush(file).await?;
+    Ok(at)
+}
+
+/// The entries of a log file, which it leaves ending with its last whole frame, durably; and that end.
+async fn read_log<D: Disk>(
+    disk: &D,
+    name: &FileName,
+    file: &D::File,
+    len: u64,
+) -> Result<(Vec<Entry>, u64), OpenError> {
+    if len > LOG_BYTES_HARD_MAX + FRAME_BYTES_MAX as u64 {
+        return Err(OpenError::TooLarge { file: name.clone(), len });
+    }
+    let mut bytes = Vec::new();
+    while (bytes.len() as u64) < len {
+        let chunk = disk.read(file, bytes.len() as u64, IO_BYTES_MAX).await?;
+        if chunk.is_empty() {
+            break;
+        }
+        bytes.extend_from_slice(&chunk);
+    }
+    let scan = storage::scan(&bytes).map_err(|error| OpenError::Storage { file: name.clone(), error })?;
+    if let LogFileEnd::Damaged { at, intact_at } = scan.verdict {
+        return Err(OpenError::Damaged { file: name.clone(), at, intact_at });
+    }
+    if len > scan.end {
+        disk.truncate(file, scan.end).await?;
+    }
+    // The last frame may have been written without its flush, or with one that failed.
+    write_again(disk, file, scan.last, &bytes[scan.last as usize..scan.end as usize]).await?;
+    Ok((scan.entries, scan.end))
+}
+
+/// The frame in sealed pieces, one frame at a time. What the pool does not have it is given beside it: a voter that cannot write costs
+/// the quorum its leader, and producers may have all of the pool.
+fn chunks<D: Disk>(disk: &D, frame: &[u8]) -> Vec<D::Chunk> {
+    let mut out = Vec::new();
+    let mut rest = frame;
+    while !rest.is_empty() {
+        let mut len = rest.len().min(IO_BYTES_MAX);
+        let mut buf = loop {
+            match disk.take(len) {
+                Some(buf) => break buf,
+                None if len > BLOCK => len = (len / 2).next_multiple_of(BLOCK),
+                None => {
+                    len = rest.len().min(IO_BYTES_MAX);
+                    break disk.take_beside(len);
+                }
+            }
+        };
+        let (piece, after) = rest.split_at(len);
+        buf.deref_mut()[..len].copy_from_slice(piece);
+        out.push(disk.seal(buf, len));
+        rest = after;
+    }
+    out
+}

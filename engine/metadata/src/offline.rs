@@ -1,0 +1,95 @@
+//! Verifies and replaces the metadata files while no voter or observer has them open.
+
+use base::io::{Disk, DiskError, FileName};
+
+use super::ballot::{Ballot, encode_ballot};
+use super::image::Image;
+use super::log::{MetadataLog, OpenError, ballot_name, log_files, read_ballot, snapshot_name};
+use super::paths::dir;
+use super::storage::encode_snapshot;
+use super::voters::{ReplicaKey, VoterSet};
+
+/// The verified metadata of a data directory.
+pub struct StoredMetadata<D: Disk> {
+    log: MetadataLog<D>,
+    /// The result of the whole log, including entries that are not known to be committed.
+    pub newest: Image,
+    /// The content of `meta/quorum`; `None` if that file is missing or corrupt.
+    pub ballot: Option<(Ballot, Vec<ReplicaKey>)>,
+}
+
+impl<D: Disk> StoredMetadata<D> {
+    /// Reads the snapshot and the log, and checks them against `meta/quorum`.
+    ///
+    /// # Errors
+    /// The disk's, or corruption of the snapshot or the log.
+    pub async fn read(disk: &D) -> Result<StoredMetadata<D>, OpenError> {
+        disk.make_dir(&dir()).await?;
+        let ballot = match read_ballot(disk).await {
+            Err(OpenError::NoBallot { .. }) => None,
+            ballot => ballot?,
+        };
+        let (log, found) = MetadataLog::open_with(disk.clone(), ballot).await?;
+        let mut newest = found.image;
+        for entry in &found.entries {
+            let applied = entry.records.iter().try_for_each(|record| newest.apply(record));
+            applied.map_err(|error| OpenError::Unfit { index: entry.position.index, error })?;
+            newest.advance(entry.position);
+        }
+        let end = newest.position().index;
+        match found.ballot {
+            Some((Ballot { committed, .. }, _)) if committed > end => Err(OpenError::Lost { end, committed }),
+            ballot => Ok(StoredMetadata { log, newest, ballot }),
+        }
+    }
+
+    /// Raises the stored Raft term by `count`.
+    pub async fn skip_terms(&mut self, count: u64) -> Result<(), DiskError> {
+        let Some((ballot, voters)) = &mut self.ballot else { return Ok(()) };
+        *ballot = ballot.in_term(ballot.term.max(self.newest.position().term) + count);
+        self.log.write_ballot(ballot, voters).await
+    }
+
+    /// Replaces the log by a later image. A crash leaves either the old metadata or the new.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub async fn advance_to(mut self, image: &Image) -> Result<(), DiskError> {
+        let (ballot, voters) = self.ballot.unwrap_or_default();
+        let ballot = ballot.in_term(image.position().term);
+        // A start refuses a log whose term is above that of the ballot.
+        self.log.write_ballot(&ballot, &voters).await?;
+        self.log.install(image).await?;
+        let ballot = Ballot { committed: image.position().index, ..ballot };
+        self.log.write_ballot(&ballot, &image.voters().map_or(voters, VoterSet::all)).await
+    }
+}
+
+/// Whether a broker has run on this directory, so that it may hold records.
+///
+/// # Errors
+/// The disk's.
+pub async fn has_journals<D: Disk>(disk: &D) -> Result<bool, DiskError> {
+    Ok(!disk.list(&FileName::new("cores")).await?.is_empty())
+}
+
+/// Replaces corrupt metadata by a copy from another broker.
+///
+/// # Errors
+/// The disk's. The directory then still counts as corrupt, as it does after a crash.
+pub async fn replace_metadata<D: Disk>(
+    disk: &D,
+    image: &Image,
+    ballot: &Ballot,
+    voters: &[ReplicaKey],
+) -> Result<(), DiskError> {
+    // No log reaches this index, so a half-finished replacement cannot pass verification.
+    let unfinished = Ballot { committed: u64::MAX, ..*ballot };
+    disk.replace(&ballot_name(), encode_ballot(&unfinished, voters)).await?;
+    for (name, _) in log_files(disk).await? {
+        disk.remove(&name).await?;
+    }
+    disk.sync_dir(&dir()).await?;
+    disk.replace(&snapshot_name(), encode_snapshot(image)).await?;
+    disk.replace(&ballot_name(), encode_ballot(ballot, voters)).await
+}

@@ -1,0 +1,540 @@
+//! One change of the cluster, and its bytes.
+//!
+//! | kind | record | version 1, after {u8 kind, u8 version} |
+//! |---|---|---|
+//! | 1 | cluster created | cluster uuid |
+//! | 2 | broker registered | i32 node, u8 has rack, rack string if so, list of {name string, host string, u16 port} |
+//! | 3 | topic created | topic uuid, name string |
+//! | 4 | partition created | topic uuid, i32 index, state |
+//! | 5 | partition changed | as 4 |
+//! | 6 | topic deleted | topic uuid |
+//! | 7 | config set | resource, name string, value string |
+//! | 8 | config removed | resource, name string |
+//! | 9 | producer ids allocated | i32 node, i64 first, i64 next |
+//! | 10 | group config set | group string, name string, value string |
+//! | 11 | group config removed | group string, name string |
+//! | 12 | broker session | i32 node, uuid directory, uuid incarnation, u16 cores, u8 is fenced |
+//! | 13 | broker address | i32 node, host string, u16 port |
+//! | 14 | broker unregistered | i32 node |
+//! | 15 | voters changed | two lists of {i32 node, uuid directory}: the voters, and while they change those before |
+//! | 16 | feature set | name string, u16 level |
+//! | 17 | acl added | entry |
+//! | 18 | acl removed | entry |
+//! | 19 | credential set | key, u32 iterations, {u16 length, bytes} of salt, stored key and server key |
+//! | 20 | credential removed | key |
+//! | 21 | quota set | entity, name string, f64 amount |
+//! | 22 | quota removed | entity, name string |
+//! | 23 | delegation token set | strings id, owner, requester, list of string renewers, i64 ms of issue, end and latest end, 32 bytes fingerprint, two credentials as in 19 |
+//! | 24 | delegation token removed | id string |
+//! | 25 | broker directories | i32 node, list of {uuid directory, path string, u16 cores, u8 health, u8 is metadata only} |
+//! | 26 | client metrics config set | subscription string, name string, value string |
+//! | 27 | client metrics config removed | subscription string, name string |
+//!
+//! A partition's state is {list of i32 replicas, list of i32 in-sync replicas, i32 leader (−1 = none),
+//! i32 leader epoch, i32 partition epoch, u16 core}. A resource is {u8 1, topic uuid}, {u8 2, i32 node}
+//! or {u8 3} for all brokers. An entry is {u8 resource type, u8 pattern type, u8 operation, u8 is allowed, name string, principal
+//! string, host string}, a key {u8 1 for SHA-256 or 2 for SHA-512, user string}, an entity user, client id and address, each {u8 0}
+//! for none, {u8 1} for the default or {u8 2, string}. A kind or version that is not in this table is an error: a newer
+//! version wrote it, and to skip it would be to forget it.
+//!
+//! Kinds 4 and 5 have a version 2 for a partition whose replicas are on their way to other brokers: as version 1, and then
+//! {list of i32 from, list of i32 to}. They have a version 3 for a partition that had an unclean election: as version 2, with empty lists
+//! where nothing is under way, and then {i32 leader epoch}. Version 4 is for a partition with eligible leader replicas: as version 3,
+//! with −1 for no unclean election, and then {list of i32 ELR, list of i32 last known ELR}.
+//! Version 5 is for a partition with recorded log directories: as version 4, and then a list of {i32 node, uuid directory,
+//! u64 move ID}. Version 6 is for a partition with absent replicas: as version 5, and then a list of {uuid directory, i32 node,
+//! uuid incarnation, u64 metadata index, u8 was eligible}.
+//! Version 7 is for a partition that had a doubtful election or a DeleteRecords: as version 6, and then {i32 leader epoch or −1,
+//! i64 log start offset}. All others are written as version 1.
+
+use std::sync::Arc;
+
+use auth::scram::Credential;
+use base::io::Address;
+use base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionKey, ProducerId, TopicId};
+use uuid::Uuid;
+
+use super::absent_replica::{put_absent_replicas, take_absent_replicas};
+use super::access::{
+    Acl, CredentialKey, QuotaEntity, QuotaValue, put_acl, put_amount, put_credential, put_credential_key,
+    put_entity, take_acl, take_amount, take_credential, take_credential_key, take_entity,
+};
+use super::broker::{Broker, BrokerSession, Endpoint};
+use super::bytes::{Malformed, Reader, put_list, put_string};
+use super::delegation::{DelegationToken, put_token, take_token};
+use super::directories::{
+    BrokerDirectory, put_broker_directories, put_replica_directories, take_broker_directories,
+    take_replica_directories,
+};
+use super::partition_state::{PartitionState, Reassignment};
+use super::voters::{VoterSet, put_replicas, take_replicas};
+
+/// The version of a record without anything new.
+const VERSION: u8 = 1;
+
+/// Who votes stands in an entry of its own, which is found by this.
+pub(super) const KIND_OF_VOTERS: u8 = 15;
+
+/// That of a partition whose replicas are on their way to other brokers.
+const VERSION_OF_MOVES: u8 = 2;
+
+/// That of a partition that had an unclean election.
+const VERSION_OF_LOSSES: u8 = 3;
+
+/// The version of a partition with an ELR or last known ELR.
+const VERSION_OF_ELR: u8 = 4;
+
+/// The version of a partition with recorded log directories.
+const VERSION_OF_DIRECTORIES: u8 = 5;
+
+/// The version of a partition with absent replicas.
+const VERSION_OF_ABSENT: u8 = 6;
+
+/// The version of a partition that had a doubtful election or a DeleteRecords.
+const VERSION_OF_LOG_START: u8 = 7;
+
+/// The metadata version that introduces eligible leader replicas.
+pub const ELR_LEVEL: u8 = 4;
+
+/// The metadata version that introduces several log directories per broker.
+pub const DIRECTORIES_LEVEL: u8 = 6;
+
+/// The metadata version that introduces share groups, streams groups and client telemetry.
+pub const SHARE_GROUPS_LEVEL: u8 = 7;
+
+/// The metadata version that introduces the records for recovery from replaced and restored directories.
+pub const RECOVERY_LEVEL: u8 = 8;
+
+/// The feature whose level says which records every broker can read.
+pub const METADATA_VERSION: &str = "ringlog.metadata.version";
+
+/// On the wire, a partition without a leader.
+const NO_LEADER: i32 = -1;
+
+/// What a setting belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum ConfigResource {
+    /// One topic.
+    Topic(TopicId),
+    /// One broker.
+    Broker(NodeId),
+    /// All brokers.
+    AllBrokers,
+}
+
+/// One change of the cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the table above says what each holds")]
+pub enum MetadataRecord {
+    ClusterCreated { cluster: Uuid },
+    BrokerRegistered { node: NodeId, broker: Broker },
+    TopicCreated { id: TopicId, name: String },
+    PartitionCreated { key: PartitionKey, state: PartitionState },
+    PartitionChanged { key: PartitionKey, state: PartitionState },
+    TopicDeleted { id: TopicId },
+    ConfigSet { resource: ConfigResource, name: String, value: String },
+    ConfigRemoved { resource: ConfigResource, name: String },
+    ProducerIdsAllocated { node: NodeId, first: ProducerId, next: ProducerId },
+    GroupConfigSet { group: String, name: String, value: String },
+    GroupConfigRemoved { group: String, name: String },
+    BrokerSession { node: NodeId, session: BrokerSession },
+    BrokerAddress { node: NodeId, address: Address },
+    BrokerUnregistered { node: NodeId },
+    VotersChanged { set: VoterSet },
+    FeatureSet { name: String, level: u16 },
+    AclAdded { acl: Acl },
+    AclRemoved { acl: Acl },
+    CredentialSet { key: CredentialKey, credential: Credential },
+    CredentialRemoved { key: CredentialKey },
+    QuotaSet { entity: QuotaEntity, name: String, amount: QuotaValue },
+    QuotaRemoved { entity: QuotaEntity, name: String },
+    TokenSet { token: Arc<DelegationToken> },
+    TokenRemoved { id: String },
+    BrokerDirectories { node: NodeId, directories: Vec<BrokerDirectory> },
+    ClientMetricsSet { subscription: String, name: String, value: String },
+    ClientMetricsRemoved { subscription: String, name: String },
+}
+
+impl MetadataRecord {
+    /// The first version of the protocol between brokers whose speakers can read it.
+    #[must_use]
+    pub fn level(&self) -> u8 {
+        match self {
+            MetadataRecord::FeatureSet { name, level } if name == METADATA_VERSION => {
+                u8::try_from(*level).unwrap_or(u8::MAX)
+            }
+            MetadataRecord::BrokerDirectories { .. } => DIRECTORIES_LEVEL,
+            MetadataRecord::ClientMetricsSet { .. } | MetadataRecord::ClientMetricsRemoved { .. } => {
+                SHARE_GROUPS_LEVEL
+            }
+            _ if self.version() >= VERSION_OF_ABSENT => RECOVERY_LEVEL,
+            _ if self.version() == VERSION_OF_DIRECTORIES => DIRECTORIES_LEVEL,
+            _ if self.version() == VERSION_OF_ELR => ELR_LEVEL,
+            // Older brokers can read this record, but would place replicas on the controller.
+            MetadataRecord::BrokerRegistered { broker, .. } if broker.is_dedicated_controller() => {
+                DIRECTORIES_LEVEL
+            }
+            _ if self.kind() <= 16 => 1,
+            _ => 2,
+        }
+    }
+
+    /// Appends its bytes.
+    ///
+    /// # Panics
+    /// If a text is longer than 65,535 bytes.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&[self.kind(), self.version()]);
+        match self {
+            MetadataRecord::ClusterCreated { cluster } => out.extend_from_slice(cluster.as_bytes()),
+            MetadataRecord::BrokerRegistered { node, broker } => {
+                out.extend_from_slice(&node.0.to_be_bytes());
+                out.push(broker.rack.is_some().into());
+                if let Some(rack) = &broker.rack {
+                    put_string(out, rack);
+                }
+                put_list(out, &broker.endpoints, |out, endpoint| {
+                    put_string(out, &endpoint.name);
+                    put_string(out, &endpoint.host);
+                    out.extend_from_slice(&endpoint.port.to_be_bytes());
+                });
+            }
+            MetadataRecord::TopicCreated { id, name } => {
+                out.extend_from_slice(id.0.as_bytes());
+                put_string(out, name);
+            }
+            MetadataRecord::PartitionCreated { key, state }
+            | MetadataRecord::PartitionChanged { key, state } => {
+                out.extend_from_slice(key.topic.0.as_bytes());
+                out.extend_from_slice(&key.index.to_be_bytes());
+                put_state(out, state, self.version());
+            }
+            MetadataRecord::TopicDeleted { id } => out.extend_from_slice(id.0.as_bytes()),
+            MetadataRecord::ConfigSet { resource, name, value } => {
+                put_resource(out, *resource);
+                put_string(out, name);
+                put_string(out, value);
+            }
+            MetadataRecord::ConfigRemoved { resource, name } => {
+                put_resource(out, *resource);
+                put_string(out, name);
+            }
+            MetadataRecord::ProducerIdsAllocated { node, first, next } => {
+                out.extend_from_slice(&node.0.to_be_bytes());
+                out.extend_from_slice(&first.0.to_be_bytes());
+                out.extend_from_slice(&next.0.to_be_bytes());
+            }
+            MetadataRecord::GroupConfigSet { group: resource, name, value }
+            | MetadataRecord::ClientMetricsSet { subscription: resource, name, value } => {
+                [resource, name, value].into_iter().for_each(|text| put_string(out, text));
+            }
+            MetadataRecord::GroupConfigRemoved { group: resource, name }
+            | MetadataRecord::ClientMetricsRemoved { subscription: resource, name } => {
+                [resource, name].into_iter().for_each(|text| put_string(out, text));
+            }
+            MetadataRecord::BrokerSession { node, session } => {
+                out.extend_from_slice(&node.0.to_be_bytes());
+                out.extend_from_slice(session.directory.as_bytes());
+                out.extend_from_slice(session.incarnation.as_bytes());
+                out.extend_from_slice(&session.cores.to_be_bytes());
+                out.push(session.is_fenced.into());
+            }
+            MetadataRecord::BrokerAddress { node, address } => {
+                out.extend_from_slice(&node.0.to_be_bytes());
+                put_string(out, &address.host);
+                out.extend_from_slice(&address.port.to_be_bytes());
+            }
+            MetadataRecord::BrokerUnregistered { node } => out.extend_from_slice(&node.0.to_be_bytes()),
+            MetadataRecord::VotersChanged { set } => {
+                put_replicas(out, &set.voters);
+                put_replicas(out, &set.outgoing);
+            }
+            MetadataRecord::FeatureSet { name, level } => {
+                put_string(out, name);
+                out.extend_from_slice(&level.to_be_bytes());
+            }
+            MetadataRecord::AclAdded { acl } | MetadataRecord::AclRemoved { acl } => put_acl(out, acl),
+            MetadataRecord::CredentialSet { key, credential } => {
+                put_credential_key(out, key);
+                put_credential(out, credential);
+            }
+            MetadataRecord::CredentialRemoved { key } => put_credential_key(out, key),
+            MetadataRecord::QuotaSet { entity, name, amount } => {
+                put_entity(out, entity);
+                put_string(out, name);
+                put_amount(out, *amount);
+            }
+            MetadataRecord::BrokerDirectories { node, directories } => {
+                out.extend_from_slice(&node.0.to_be_bytes());
+                put_broker_directories(out, directories);
+            }
+            MetadataRecord::TokenSet { token } => put_token(out, token),
+            MetadataRecord::TokenRemoved { id } => put_string(out, id),
+            MetadataRecord::QuotaRemoved { entity, name } => {
+                put_entity(out, entity);
+                put_string(out, name);
+            }
+        }
+    }
+
+    /// Reads what [`MetadataRecord::encode`] wrote, all of it.
+    ///
+    /// # Errors
+    /// Bytes that are not one record of this table.
+    pub fn decode(bytes: &[u8]) -> Result<MetadataRecord, Malformed> {
+        let mut r = Reader(bytes);
+        let (kind, version) = (r.u8()?, r.u8()?);
+        let is_of_partition =
+            matches!(kind, 4 | 5) && matches!(version, VERSION_OF_MOVES..=VERSION_OF_LOG_START);
+        if version != VERSION && !is_of_partition {
+            return Err(Malformed::UnknownRecord { kind, version });
+        }
+        let record = match kind {
+            1 => MetadataRecord::ClusterCreated { cluster: r.uuid()? },
+            2 => MetadataRecord::BrokerRegistered { node: NodeId(r.i32()?), broker: take_broker(&mut r)? },
+            3 => MetadataRecord::TopicCreated { id: TopicId(r.uuid()?), name: r.string()? },
+            4 => MetadataRecord::PartitionCreated {
+                key: take_key(&mut r)?,
+                state: take_state(&mut r, version)?,
+            },
+            5 => MetadataRecord::PartitionChanged {
+                key: take_key(&mut r)?,
+                state: take_state(&mut r, version)?,
+            },
+            6 => MetadataRecord::TopicDeleted { id: TopicId(r.uuid()?) },
+            7 => MetadataRecord::ConfigSet {
+                resource: take_resource(&mut r)?,
+                name: r.string()?,
+                value: r.string()?,
+            },
+            8 => MetadataRecord::ConfigRemoved { resource: take_resource(&mut r)?, name: r.string()? },
+            9 => MetadataRecord::ProducerIdsAllocated {
+                node: NodeId(r.i32()?),
+                first: ProducerId(r.i64()?),
+                next: ProducerId(r.i64()?),
+            },
+            10 => {
+                MetadataRecord::GroupConfigSet { group: r.string()?, name: r.string()?, value: r.string()? }
+            }
+            11 => MetadataRecord::GroupConfigRemoved { group: r.string()?, name: r.string()? },
+            12 => MetadataRecord::BrokerSession { node: NodeId(r.i32()?), session: take_session(&mut r)? },
+            13 => MetadataRecord::BrokerAddress {
+                node: NodeId(r.i32()?),
+                address: Address { host: r.string()?, port: r.u16()? },
+            },
+            14 => MetadataRecord::BrokerUnregistered { node: NodeId(r.i32()?) },
+            KIND_OF_VOTERS => MetadataRecord::VotersChanged {
+                set: VoterSet { voters: take_replicas(&mut r)?, outgoing: take_replicas(&mut r)? },
+            },
+            16 => MetadataRecord::FeatureSet { name: r.string()?, level: r.u16()? },
+            17 => MetadataRecord::AclAdded { acl: take_acl(&mut r)? },
+            18 => MetadataRecord::AclRemoved { acl: take_acl(&mut r)? },
+            19 => MetadataRecord::CredentialSet {
+                key: take_credential_key(&mut r)?,
+                credential: take_credential(&mut r)?,
+            },
+            20 => MetadataRecord::CredentialRemoved { key: take_credential_key(&mut r)? },
+            21 => MetadataRecord::QuotaSet {
+                entity: take_entity(&mut r)?,
+                name: r.string()?,
+                amount: take_amount(&mut r)?,
+            },
+            22 => MetadataRecord::QuotaRemoved { entity: take_entity(&mut r)?, name: r.string()? },
+            23 => MetadataRecord::TokenSet { token: Arc::new(take_token(&mut r)?) },
+            24 => MetadataRecord::TokenRemoved { id: r.string()? },
+            25 => MetadataRecord::BrokerDirectories {
+                node: NodeId(r.i32()?),
+                directories: take_broker_directories(&mut r)?,
+            },
+            26 => MetadataRecord::ClientMetricsSet {
+                subscription: r.string()?,
+                name: r.string()?,
+                value: r.string()?,
+            },
+            27 => MetadataRecord::ClientMetricsRemoved { subscription: r.string()?, name: r.string()? },
+            _ => return Err(Malformed::UnknownRecord { kind, version }),
+        };
+        r.end()?;
+        Ok(record)
+    }
+
+    fn version(&self) -> u8 {
+        match self {
+            MetadataRecord::PartitionCreated { state, .. }
+            | MetadataRecord::PartitionChanged { state, .. } => match state {
+                _ if state.doubtful_epoch.is_some() || state.log_start > Offset::ZERO => VERSION_OF_LOG_START,
+                _ if !state.absent.is_empty() => VERSION_OF_ABSENT,
+                _ if !state.directories.is_empty() => VERSION_OF_DIRECTORIES,
+                _ if state.holds_high_watermark() => VERSION_OF_ELR,
+                PartitionState { unclean_epoch: Some(_), .. } => VERSION_OF_LOSSES,
+                PartitionState { reassignment: Some(_), .. } => VERSION_OF_MOVES,
+                _ => VERSION,
+            },
+            _ => VERSION,
+        }
+    }
+
+    fn kind(&self) -> u8 {
+        match self {
+            MetadataRecord::ClusterCreated { .. } => 1,
+            MetadataRecord::BrokerRegistered { .. } => 2,
+            MetadataRecord::TopicCreated { .. } => 3,
+            MetadataRecord::PartitionCreated { .. } => 4,
+            MetadataRecord::PartitionChanged { .. } => 5,
+            MetadataRecord::TopicDeleted { .. } => 6,
+            MetadataRecord::ConfigSet { .. } => 7,
+            MetadataRecord::ConfigRemoved { .. } => 8,
+            MetadataRecord::ProducerIdsAllocated { .. } => 9,
+            MetadataRecord::GroupConfigSet { .. } => 10,
+            MetadataRecord::GroupConfigRemoved { .. } => 11,
+            MetadataRecord::BrokerSession { .. } => 12,
+            MetadataRecord::BrokerAddress { .. } => 13,
+            MetadataRecord::BrokerUnregistered { .. } => 14,
+            MetadataRecord::VotersChanged { .. } => KIND_OF_VOTERS,
+            MetadataRecord::FeatureSet { .. } => 16,
+            MetadataRecord::AclAdded { .. } => 17,
+            MetadataRecord::AclRemoved { .. } => 18,
+            MetadataRecord::CredentialSet { .. } => 19,
+            MetadataRecord::CredentialRemoved { .. } => 20,
+            MetadataRecord::QuotaSet { .. } => 21,
+            MetadataRecord::QuotaRemoved { .. } => 22,
+            MetadataRecord::TokenSet { .. } => 23,
+            MetadataRecord::TokenRemoved { .. } => 24,
+            MetadataRecord::BrokerDirectories { .. } => 25,
+            MetadataRecord::ClientMetricsSet { .. } => 26,
+            MetadataRecord::ClientMetricsRemoved { .. } => 27,
+        }
+    }
+}
+
+fn put_state(out: &mut Vec<u8>, state: &PartitionState, version: u8) {
+    let put_nodes = |out: &mut Vec<u8>, nodes: &[NodeId]| {
+        put_list(out, nodes, |out, node| out.extend_from_slice(&node.0.to_be_bytes()));
+    };
+    put_nodes(out, &state.replicas);
+    put_nodes(out, &state.isr);
+    out.extend_from_slice(&state.leader.map_or(NO_LEADER, |node| node.0).to_be_bytes());
+    out.extend_from_slice(&state.leader_epoch.0.to_be_bytes());
+    out.extend_from_slice(&state.partition_epoch.to_be_bytes());
+    out.extend_from_slice(&state.core.0.to_be_bytes());
+    let moves = state.reassignment.as_ref().map(|moves| (&moves.from[..], &moves.to[..]));
+    if version >= VERSION_OF_MOVES {
+        let (from, to) = moves.unwrap_or_default();
+        put_nodes(out, from);
+        put_nodes(out, to);
+    }
+    if version >= VERSION_OF_LOSSES {
+        out.extend_from_slice(&state.unclean_epoch.map_or(-1, |epoch| epoch.0).to_be_bytes());
+    }
+    if version >= VERSION_OF_ELR {
+        put_nodes(out, &state.elr);
+        put_nodes(out, &state.last_known_elr);
+    }
+    if version >= VERSION_OF_DIRECTORIES {
+        put_replica_directories(out, &state.directories);
+    }
+    if version >= VERSION_OF_ABSENT {
+        put_absent_replicas(out, &state.absent);
+    }
+    if version >= VERSION_OF_LOG_START {
+        out.extend_from_slice(&state.doubtful_epoch.map_or(-1, |epoch| epoch.0).to_be_bytes());
+        out.extend_from_slice(&state.log_start.0.to_be_bytes());
+    }
+}
+
+fn take_nodes(r: &mut Reader<'_>) -> Result<Vec<NodeId>, Malformed> {
+    r.list(4, |r| r.i32().map(NodeId))
+}
+
+fn take_state(r: &mut Reader<'_>, version: u8) -> Result<PartitionState, Malformed> {
+    Ok(PartitionState {
+        replicas: take_nodes(r)?,
+        isr: take_nodes(r)?,
+        leader: Some(r.i32()?).filter(|&n| n != NO_LEADER).map(NodeId),
+        leader_epoch: LeaderEpoch(r.i32()?),
+        partition_epoch: r.i32()?,
+        core: CoreId(r.u16()?),
+        reassignment: match version {
+            VERSION => None,
+            _ => Some(Reassignment { from: take_nodes(r)?, to: take_nodes(r)? }).filter(|moves| {
+                version == VERSION_OF_MOVES || !moves.from.is_empty() || !moves.to.is_empty()
+            }),
+        },
+        unclean_epoch: match version {
+            VERSION_OF_LOSSES => Some(LeaderEpoch(r.i32()?)),
+            VERSION_OF_ELR.. => Some(LeaderEpoch(r.i32()?)).filter(|epoch| epoch.0 != -1),
+            _ => None,
+        },
+        elr: if version >= VERSION_OF_ELR { take_nodes(r)? } else { Vec::new() },
+        last_known_elr: if version >= VERSION_OF_ELR { take_nodes(r)? } else { Vec::new() },
+        directories: if version >= VERSION_OF_DIRECTORIES {
+            take_replica_directories(r)?
+        } else {
+            Vec::new()
+        },
+        absent: if version >= VERSION_OF_ABSENT { take_absent_replicas(r)? } else { Vec::new() },
+        doubtful_epoch: match version {
+            VERSION_OF_LOG_START.. => Some(LeaderEpoch(r.i32()?)).filter(|epoch| epoch.0 != -1),
+            _ => None,
+        },
+        log_start: match version {
+            VERSION_OF_LOG_START.. => {
+                Some(Offset(r.i64()?)).filter(|start| start.0 >= 0).ok_or(Malformed::Range)?
+            }
+            _ => Offset::ZERO,
+        },
+    })
+}
+
+fn take_key(r: &mut Reader<'_>) -> Result<PartitionKey, Malformed> {
+    Ok(PartitionKey { topic: TopicId(r.uuid()?), index: r.i32()? })
+}
+
+fn take_broker(r: &mut Reader<'_>) -> Result<Broker, Malformed> {
+    const ENDPOINT_BYTES_MIN: usize = 2 + 2 + 2;
+    let rack = match r.u8()? {
+        0 => None,
+        1 => Some(r.string()?),
+        _ => return Err(Malformed::Range),
+    };
+    let endpoints = r.list(ENDPOINT_BYTES_MIN, |r| {
+        Ok(Endpoint { name: r.string()?, host: r.string()?, port: r.u16()? })
+    })?;
+    Ok(Broker { rack, endpoints })
+}
+
+fn take_session(r: &mut Reader<'_>) -> Result<BrokerSession, Malformed> {
+    Ok(BrokerSession {
+        directory: r.uuid()?,
+        incarnation: r.uuid()?,
+        cores: Some(r.u16()?).filter(|&cores| cores > 0).ok_or(Malformed::Range)?,
+        is_fenced: match r.u8()? {
+            0 => false,
+            1 => true,
+            _ => return Err(Malformed::Range),
+        },
+    })
+}
+
+fn put_resource(out: &mut Vec<u8>, resource: ConfigResource) {
+    match resource {
+        ConfigResource::Topic(id) => {
+            out.push(1);
+            out.extend_from_slice(id.0.as_bytes());
+        }
+        ConfigResource::Broker(node) => {
+            out.push(2);
+            out.extend_from_slice(&node.0.to_be_bytes());
+        }
+        ConfigResource::AllBrokers => out.push(3),
+    }
+}
+
+fn take_resource(r: &mut Reader<'_>) -> Result<ConfigResource, Malformed> {
+    match r.u8()? {
+        1 => Ok(ConfigResource::Topic(TopicId(r.uuid()?))),
+        2 => Ok(ConfigResource::Broker(NodeId(r.i32()?))),
+        3 => Ok(ConfigResource::AllBrokers),
+        _ => Err(Malformed::Range),
+    }
+}

@@ -1,0 +1,155 @@
+//! Whether somebody may do something, as Kafka's StandardAuthorizer decides it.
+//!
+//! An entry that denies wins over any that allow. Where no entry names a resource, `allow.everyone.if.no.acl.found` says.
+//! Entries are found by the name of the resource: its own, `*`, and each of its beginnings that some entry has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rustc_hash::FxHashMap;
+
+use super::hosts::Hosts;
+use super::identity::ClientIdentity;
+use crate::{Acl, Operation, PatternType, ResourceType, WILDCARD};
+
+/// Everybody.
+const EVERYBODY: &str = "User:*";
+
+/// All entries, by what they are for.
+#[derive(Debug, Default)]
+pub struct Authorizer {
+    super_users: BTreeSet<String>,
+    is_open: bool,
+    has_host_rules: bool,
+    resources: BTreeMap<ResourceType, Entries>,
+}
+
+/// The entries for one kind of resource.
+#[derive(Debug, Default)]
+struct Entries {
+    literal: FxHashMap<String, Vec<Entry>>,
+    /// By length and text of the beginning.
+    prefixed: BTreeMap<usize, FxHashMap<String, Vec<Entry>>>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    principal: String,
+    hosts: Hosts,
+    operation: Operation,
+    is_allowed: bool,
+}
+
+impl Entry {
+    fn is_for(&self, who: &ClientIdentity) -> bool {
+        (self.principal == *who.principal || self.principal == EVERYBODY) && self.hosts.contains(who.address)
+    }
+
+    /// Who may change something may see it. Who may not change it may still see it.
+    fn covers(&self, wanted: Operation) -> bool {
+        use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+        match (self.operation, wanted) {
+            (All, _) => true,
+            (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs) => self.is_allowed,
+            (operation, wanted) => operation == wanted,
+        }
+    }
+}
+
+impl Entries {
+    fn of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Entry> {
+        let literal = [name, WILDCARD].into_iter().take(if name == WILDCARD { 1 } else { 2 });
+        let literal = literal.filter_map(|name| self.literal.get(name));
+        let prefixed = self.prefixed.iter().filter_map(move |(&length, of)| of.get(name.get(..length)?));
+        literal.chain(prefixed).flatten()
+    }
+}
+
+impl Authorizer {
+    /// Decides by these entries. `super_users` may do everything; `is_open` is what holds for a resource that no entry
+    /// names.
+    #[must_use]
+    pub fn new<'a>(
+        acls: impl IntoIterator<Item = &'a Acl>,
+        super_users: BTreeSet<String>,
+        is_open: bool,
+    ) -> Authorizer {
+        let mut resources: BTreeMap<ResourceType, Entries> = BTreeMap::new();
+        let mut has_host_rules = false;
+        for acl in acls {
+            has_host_rules |= acl.host != WILDCARD;
+            let of = resources.entry(acl.resource_type).or_default();
+            let named = match acl.pattern {
+                PatternType::Literal => &mut of.literal,
+                PatternType::Prefixed => of.prefixed.entry(acl.name.len()).or_default(),
+            };
+            named.entry(acl.name.clone()).or_default().push(Entry {
+                principal: acl.principal.clone(),
+                hosts: Hosts::parse(&acl.host),
+                operation: acl.operation,
+                is_allowed: acl.is_allowed,
+            });
+        }
+        Authorizer { super_users, is_open, has_host_rules, resources }
+    }
+
+    /// Whether any decision depends on the client's address.
+    #[must_use]
+    pub fn has_host_rules(&self) -> bool {
+        self.has_host_rules
+    }
+
+    /// Whether he may do that to the resource of this name.
+    #[must_use]
+    pub fn allows(
+        &self,
+        who: &ClientIdentity,
+        operation: Operation,
+        resource: ResourceType,
+        name: &str,
+    ) -> bool {
+        if self.super_users.contains(&*who.principal) {
+            return true;
+        }
+        let (mut is_named, mut is_allowed) = (false, false);
+        for entry in self.resources.get(&resource).into_iter().flat_map(|entries| entries.of(name)) {
+            is_named = true;
+            if entry.is_for(who) && entry.covers(operation) {
+                if !entry.is_allowed {
+                    return false;
+                }
+                is_allowed = true;
+            }
+        }
+        is_allowed || (!is_named && self.is_open)
+    }
+
+    /// Whether there is any resource of that kind, existing or not, to which he may do it (KIP-679).
+    #[must_use]
+    pub fn allows_any(&self, who: &ClientIdentity, operation: Operation, resource: ResourceType) -> bool {
+        // Whatever nobody has thought of.
+        if self.allows(who, operation, resource, "hardcode") {
+            return true;
+        }
+        let Some(entries) = self.resources.get(&resource) else { return false };
+        let names = |allowed: bool| {
+            let fits = move |entry: &Entry| {
+                entry.is_allowed == allowed
+                    && entry.is_for(who)
+                    && (entry.operation == operation || entry.operation == Operation::All)
+            };
+            let of =
+                move |(name, list): (&'_ String, &'_ Vec<Entry>)| list.iter().any(fits).then(|| name.clone());
+            let literal: BTreeSet<String> = entries.literal.iter().filter_map(of).collect();
+            let prefixed: BTreeSet<String> = entries.prefixed.values().flatten().filter_map(of).collect();
+            (literal, prefixed)
+        };
+        let ((denied, denied_prefixes), (allowed, allowed_prefixes)) = (names(false), names(true));
+        if denied.contains(WILDCARD) {
+            return false;
+        }
+        let is_free = |name: &String| denied_prefixes.iter().all(|prefix| !name.starts_with(prefix.as_str()));
+        allowed.contains(WILDCARD)
+            || allowed_prefixes.iter().any(is_free)
+            || allowed.iter().any(|name| !denied.contains(name) && is_free(name))
+    }
+}

@@ -1,0 +1,107 @@
+use core::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use base::Instant;
+
+use crate::security::{Meters, Quota, check_amount};
+use crate::{QuotaEntity, QuotaEntityName, QuotaValue, Quotas};
+
+const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+fn at(ms: u64) -> Instant {
+    Instant(1_000_000_000_000).after(Duration::from_millis(ms))
+}
+
+fn name(name: &str) -> Option<QuotaEntityName> {
+    Some(QuotaEntityName::Name(name.to_owned()))
+}
+
+fn quotas(set: &[(Option<QuotaEntityName>, Option<QuotaEntityName>, f64)]) -> Quotas {
+    let one = |(user, client_id, rate): &(Option<QuotaEntityName>, Option<QuotaEntityName>, f64)| {
+        let entity = QuotaEntity { user: user.clone(), client_id: client_id.clone(), ip: None };
+        (entity, [(Quota::Produce.name().to_owned(), QuotaValue::new(*rate))].into())
+    };
+    set.iter().map(one).collect()
+}
+
+#[test]
+fn an_over_quota_client_is_throttled_until_it_is_within_quota() {
+    let meters = Meters::default();
+    let limits = meters.limits(&quotas(&[(name("alice"), None, 1000.0)]), "alice", "any");
+    let take = |ms, amount| limits.take(Quota::Produce, at(ms), amount).as_millis();
+    assert_eq!(take(0, 1000.0), 0, "a second's worth at once");
+    assert_eq!(take(0, 500.0), 500);
+    assert_eq!(take(500, 0.0), 0, "it has rested");
+    assert_eq!(take(10_000, 1000.0), 0, "nothing is saved up beyond a second");
+    assert_eq!(take(10_000, 1000.0), 1000);
+    assert_eq!(take(10_000, 1e300), 3_599_000, "no rest is endless");
+    assert_eq!(limits.take(Quota::Fetch, at(0), 1e9), Duration::ZERO, "of another kind");
+    let raised = meters.limits(&quotas(&[(name("alice"), None, 2000.0)]), "alice", "any");
+    assert_eq!(raised.take(Quota::Produce, at(10_000), 1.0), Duration::ZERO, "a new quota forgives");
+}
+
+#[test]
+fn all_of_its_connections_share_a_limit_and_the_most_exact_one_counts() {
+    let default = || Some(QuotaEntityName::Default);
+    let quotas = quotas(&[
+        (name("alice"), name("app"), 1.0),
+        (name("alice"), None, 2.0),
+        (default(), None, 3.0),
+        (None, name("app"), 4.0),
+    ]);
+    let meters = Meters::default();
+    let rest = |user: &str, client: &str| {
+        let limits = meters.limits(&quotas, user, client);
+        limits.take(Quota::Produce, at(0), 6.0).as_millis()
+    };
+    assert_eq!(rest("alice", "app"), 5000);
+    assert_eq!(rest("alice", "x"), 2000);
+    assert_eq!(rest("alice", "y"), 5000, "it shares with x");
+    assert_eq!(rest("bob", "app"), 1000);
+    assert_eq!(rest("carol", "app"), 1000, "by default each has his own");
+}
+
+#[test]
+fn limits_are_checked_when_they_are_set() {
+    let (user, ip) = (
+        QuotaEntity { user: name("a"), ..QuotaEntity::default() },
+        QuotaEntity { ip: name("::1"), ..QuotaEntity::default() },
+    );
+    assert_eq!(check_amount(&user, "request_percentage", 12.5), Ok(()));
+    assert_eq!(check_amount(&ip, "connection_creation_rate", 5.0), Ok(()));
+    for (entity, name, amount) in [
+        (&user, "connection_creation_rate", 5.0),
+        (&ip, "producer_byte_rate", 5.0),
+        (&user, "producer_byte_rate", 0.0),
+        (&user, "producer_byte_rate", 0.5),
+        (&user, "producer_byte_rate", f64::NAN),
+        (&user, "unknown", 1.0),
+    ] {
+        assert!(check_amount(entity, name, amount).is_err(), "{name} {amount}");
+    }
+}
+
+#[test]
+fn an_address_opens_so_many_connections_a_second() {
+    let entity = QuotaEntity { ip: Some(QuotaEntityName::Default), ..QuotaEntity::default() };
+    let amounts = [(Quota::Connections.name().to_owned(), QuotaValue::new(2.0))];
+    let (quotas, meters) = (Quotas::from([(entity, amounts.into())]), Meters::default());
+    let open =
+        |ms, ip: IpAddr| meters.connect(&quotas, Some(5), None, ip, at(ms)).map(|wait| wait.as_millis());
+    assert_eq!([0; 6].map(|ms| open(ms, HERE)), [Some(0), Some(0), Some(500), Some(1000), None, None]);
+    let other = [127, 0, 0, 2].into();
+    assert_eq!(
+        [open(0, other), open(0, other)],
+        [Some(0), Some(200)],
+        "another one waits for the broker's rate alone"
+    );
+    assert_eq!(open(2000, HERE), Some(0), "those that were closed count for nothing");
+}
+
+#[test]
+fn listeners_do_not_share_their_connection_rates() {
+    let (quotas, meters) = (Quotas::new(), Meters::default());
+    let open =
+        |name| meters.connect(&quotas, None, Some((name, 1)), HERE, at(0)).map(|wait| wait.as_millis());
+    assert_eq!(["A", "A", "A", "B"].map(open), [Some(0), Some(1000), None, Some(0)]);
+}

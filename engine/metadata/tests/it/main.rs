@@ -1,0 +1,3 @@
+//! Checks the generated reference page of the settings.
+
+mod settings_page;

@@ -1,0 +1,66 @@
+//! A buffer that its owner fills, and its sealed form that tails, writes and fetches share.
+
+use std::cell::RefCell;
+use std::ops::{Deref, DerefMut};
+use std::thread::LocalKey;
+
+use base::io::Credit;
+
+use crate::boxes::{BoxPool, Boxed, PooledRc};
+use crate::memory::Memory;
+
+impl Boxed for Buf {
+    fn spare() -> &'static LocalKey<BoxPool<Buf>> {
+        thread_local! { static SPARE: BoxPool<Buf> = const { RefCell::new(Vec::new()) } }
+        &SPARE
+    }
+}
+
+/// Memory of the pool with one owner. Its capacity is a power of two of at least one block.
+#[derive(Debug)]
+pub struct Buf {
+    // Dropped in this order: the memory is back before its credit is.
+    pub(crate) memory: Memory,
+    pub(crate) _credit: Credit,
+}
+
+impl Deref for Buf {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.memory
+    }
+}
+
+impl DerefMut for Buf {
+    fn deref_mut(&mut self) -> &mut [u8] {
+        &mut self.memory
+    }
+}
+
+/// Sealed memory of the pool: what was filled here or read from a file.
+#[derive(Clone, Debug)]
+pub struct Chunk {
+    buf: PooledRc<Buf>,
+    len: usize,
+}
+
+impl Chunk {
+    pub(crate) fn sealed(mut buf: Buf, len: usize) -> Chunk {
+        assert!(len <= buf.len(), "{len} bytes of a buffer of {}", buf.len());
+        buf.memory.seal(len);
+        Chunk { buf: PooledRc::new(buf), len }
+    }
+
+    pub(crate) fn memory(&self) -> &Memory {
+        &self.buf.memory
+    }
+}
+
+impl Deref for Chunk {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.buf.memory[..self.len]
+    }
+}

@@ -1,0 +1,595 @@
+//! [`RingDisk`]: the engine's disk. Reads, writes and flushes use the core's I/O backend. Other blocking calls run on
+//! helper threads.
+//!
+//! Neither an operation's deadline nor a caller that goes away takes its buffer from under the kernel.
+
+use std::cell::Cell;
+use std::future::Future;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use base::Instant;
+use base::io::{
+    BLOCK, Credit, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName,
+    IO_BYTES_MAX, Open,
+};
+use futures_channel::oneshot;
+
+use crate::blocking_fs::{self, SmallFileRead};
+use crate::chunk::{Buf, Chunk};
+use crate::failpoint::{Moment, Step};
+use crate::faults::{FaultPoints, SkippedSync};
+use crate::file::{File, OpenFile, disk_error};
+use crate::memory::Memory;
+use crate::pool::{Pool, PoolStats};
+use crate::ring::{self, Sleep, spawn};
+use crate::transfers::{self, DirectFile};
+use crate::watchdog::within;
+use crate::write_back::WriteBack;
+use crate::{fairness, in_place, page_cache};
+
+/// How long an operation may take before its caller gets [`DiskFault::Timeout`]. The watch looks
+/// once a second, so it may be up to two seconds more.
+pub const OP_DEADLINE: Duration = Duration::from_secs(30);
+
+/// From this many files up, `flush_all` syncs the file system once instead of each file. Measured
+/// on ext4, p50 in ms, one dirty block a file, each file flushed (all in flight together) against
+/// one sync: 16 files 1.2 : 0.3, 128 files 8.5 : 0.5, 256 files 17 : 0.9 when blocks were
+/// overwritten; 32 files 2.5 : 7.9, 128 files 14 : 7.6 when files grew. The sync also carries the
+/// unwritten data of strangers on the same file system, so few files are not worth it.
+pub const SYNCFS_ABOVE: usize = 32;
+
+/// Files that `flush_all` flushes at the same time. io_uring has few threads for flushes, and one of the journal's,
+/// which producers wait for, must not stand in line behind a checkpoint's.
+const FLUSHES_AT_ONCE: usize = 4;
+
+/// How long a read whose buffer would miss the pool's region waits for a better moment, before
+/// it goes on with a buffer from the heap, under the same credit.
+const MISS_WAIT: Duration = Duration::from_millis(5);
+
+/// How often a stalled write looks whether it may go on (tests only).
+const STALL_CHECK: Duration = Duration::from_millis(1);
+
+/// Transfers of one read beside the pool that are under way at the same time.
+const READS_AT_ONCE: usize = 8;
+
+/// How a disk is used.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DiskSettings {
+    /// See [`OP_DEADLINE`].
+    pub deadline: Duration,
+    /// See [`Disk::files_max`].
+    pub files_max: usize,
+    /// What large reads may hold beside the pool together ([`Disk::read_beside`]), bytes; one alone may hold more.
+    pub beside_bytes_max: usize,
+}
+
+/// Segment files that a disk keeps open unless told otherwise.
+const FILES_MAX: usize = 512;
+
+impl Default for DiskSettings {
+    fn default() -> DiskSettings {
+        DiskSettings { deadline: OP_DEADLINE, files_max: FILES_MAX, beside_bytes_max: 0 }
+    }
+}
+
+/// A data directory as seen from one executor. Cloning shares it.
+#[derive(Clone, Debug)]
+pub struct RingDisk {
+    inner: Rc<Inner>,
+}
+
+#[derive(Debug)]
+struct Inner {
+    root: Arc<Path>,
+    /// A file of the data directory that is always there.
+    lock: FileName,
+    root_fd: Arc<OwnedFd>,
+    pool: Rc<Pool>,
+    settings: DiskSettings,
+    faults: Rc<FaultPoints>,
+    next_temporary: Cell<u64>,
+    write_back: WriteBack,
+}
+
+impl RingDisk {
+    /// The directory `root` as this executor's disk.
+    ///
+    /// # Errors
+    /// The directory must exist.
+    ///
+    /// # Panics
+    /// On a thread that [`crate::runtime`] did not start.
+    pub async fn open(root: impl Into<PathBuf>, settings: DiskSettings) -> io::Result<RingDisk> {
+        RingDisk::build(root.into(), settings, Rc::default()).await
+    }
+
+    /// As [`RingDisk::open`], with a disk that lies when told to.
+    ///
+    /// # Errors
+    /// As `open`.
+    #[cfg(feature = "fault-points")]
+    pub async fn open_faulty(
+        root: impl Into<PathBuf>,
+        settings: DiskSettings,
+        faults: Rc<FaultPoints>,
+    ) -> io::Result<RingDisk> {
+        RingDisk::build(root.into(), settings, faults).await
+    }
+
+    async fn build(root: PathBuf, settings: DiskSettings, faults: Rc<FaultPoints>) -> io::Result<RingDisk> {
+        let root_fd: OwnedFd = ring::blocking(move || std::fs::File::open(root)).await?.into();
+        // By descriptor: whatever takes the directory's place is not ours to write to.
+        let root = PathBuf::from(format!("/proc/self/fd/{}", root_fd.as_raw_fd()));
+        if let Err(error) = transfers::prime(root.clone()).await {
+            tracing::info!(%error, "failed to probe the disk for polled I/O; cores may busy-wait during disk operations");
+        }
+        let inner = Inner {
+            root: root.into(),
+            lock: FileName::new("lock"),
+            root_fd: Arc::new(root_fd),
+            pool: Pool::here(),
+            settings,
+            faults,
+            next_temporary: Cell::new(0),
+            write_back: WriteBack::default(),
+        };
+        Ok(RingDisk { inner: Rc::new(inner) })
+    }
+
+    /// Counters of this executor's pool.
+    #[must_use]
+    pub fn pool_stats(&self) -> PoolStats {
+        self.inner.pool.stats()
+    }
+
+    fn path(&self, name: &FileName) -> PathBuf {
+        self.inner.root.join(name.as_str())
+    }
+
+    /// An operation's outcome, unless the disk takes too long for it.
+    async fn in_time<T>(
+        &self,
+        op: DiskOp,
+        file: &FileName,
+        work: impl Future<Output = io::Result<T>>,
+    ) -> DiskResult<T> {
+        match within(self.inner.settings.deadline, work).await {
+            Some(Ok(value)) => Ok(value),
+            Some(Err(e)) => Err(disk_error(op, file, &e)),
+            None => {
+                tracing::error!(?op, %file, deadline = ?self.inner.settings.deadline, "disk operation timed out");
+                Err(DiskError { op, file: file.clone(), fault: DiskFault::Timeout, errno: 0 })
+            }
+        }
+    }
+
+    /// The outcome of something that a ring does with a file. Pinned, or each step on the way would have room for all of it.
+    async fn run<T>(
+        &self,
+        op: DiskOp,
+        file: &File,
+        work: Pin<&mut impl Future<Output = io::Result<T>>>,
+    ) -> DiskResult<T> {
+        let step = Step::of(op, &file.inner.name);
+        step.reached(Moment::Before);
+        let work = async {
+            let done = work.await;
+            step.reached(Moment::After);
+            done
+        };
+        self.in_time(op, &file.inner.name, work).await
+    }
+
+    /// Does what blocks beside the core.
+    async fn run_blocking<T: Send + 'static>(
+        &self,
+        op: DiskOp,
+        file: &FileName,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> DiskResult<T> {
+        self.run_step(Step::of(op, file), op, file, work).await
+    }
+
+    async fn run_step<T: Send + 'static>(
+        &self,
+        step: Step,
+        op: DiskOp,
+        file: &FileName,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> DiskResult<T> {
+        let work = ring::blocking(move || {
+            step.reached(Moment::Before);
+            let done = work();
+            step.reached(Moment::After);
+            done
+        });
+        self.in_time(op, file, work).await
+    }
+
+    /// One sync of the whole file system, and a flush of one file for the device's own cache.
+    async fn sync_file_system(&self, files: &[File]) -> DiskResult<()> {
+        if self.inner.faults.skips(SkippedSync::SyncFs) {
+            return Ok(());
+        }
+        let root = self.inner.root_fd.clone();
+        let Some(first) = files.first() else {
+            let data = FileName::new("data");
+            let sync = move || blocking_fs::sync_all(root.as_fd(), root.as_fd());
+            return self.run_blocking(DiskOp::SyncDir, &data, sync).await;
+        };
+        let name = &first.inner.name;
+        let witness =
+            first.inner.fd().try_clone_to_owned().map_err(|e| disk_error(DiskOp::Flush, name, &e))?;
+        self.run_blocking(DiskOp::Flush, name, move || blocking_fs::sync_all(root.as_fd(), witness)).await
+    }
+
+    async fn flush_one(&self, file: &File) -> DiskResult<()> {
+        if self.inner.faults.skips(SkippedSync::Flush) {
+            return Ok(());
+        }
+        self.run(DiskOp::Flush, file, pin!(file.flush())).await
+    }
+
+    async fn write_now(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
+        fairness::note_write();
+        // The first short write may be the last that fits; the second then says why.
+        for _ in 0..2 {
+            if self.run(DiskOp::Write, file, pin!(file.write_at(at, chunk.clone()))).await? == chunk.len() {
+                return Ok(());
+            }
+        }
+        Err(disk_error(DiskOp::Write, &file.inner.name, &io::ErrorKind::WriteZero.into()))
+    }
+
+    /// Runs a write through the page cache on a blocking thread.
+    async fn write_on_thread(
+        &self,
+        file: &File,
+        at: u64,
+        bytes: &[u8],
+        write: fn(OwnedFd, u64, &[u8]) -> io::Result<()>,
+    ) -> DiskResult<()> {
+        let name = &file.inner.name;
+        let fd = file.inner.cached().and_then(OwnedFd::try_clone);
+        let fd = fd.map_err(|e| disk_error(DiskOp::Write, name, &e))?;
+        // Pool memory cannot leave this core.
+        let bytes = bytes.to_vec();
+        self.run_blocking(DiskOp::Write, name, move || write(fd, at, &bytes)).await
+    }
+}
+
+/// Operations that this executor has begun and not ended.
+#[must_use]
+pub fn ops_in_flight() -> usize {
+    ring::in_flight()
+}
+
+/// Waits for a change, for a little while.
+async fn briefly(limit: Duration, change: impl Future<Output = ()>) {
+    let (mut change, mut timer) = (pin!(change), pin!(Sleep::new(limit)));
+    std::future::poll_fn(|cx| match change.as_mut().poll(cx) {
+        Poll::Ready(()) => Poll::Ready(()),
+        Poll::Pending => timer.as_mut().poll(cx),
+    })
+    .await;
+}
+
+fn check_transfer(at: u64, len: usize) {
+    assert!(at.is_multiple_of(BLOCK as u64) && len.is_multiple_of(BLOCK), "transfer of {len} bytes at {at}");
+    assert!(len > 0 && len <= IO_BYTES_MAX, "transfer of {len} bytes");
+}
+
+/// Memory for a read. While the pool's region has no block of its size, it waits a little for a better moment.
+async fn memory(pool: &Pool, credit: Credit) -> Buf {
+    if let Some(memory) = pool.take(&credit) {
+        return Buf { memory, _credit: credit };
+    }
+    briefly(MISS_WAIT, pool.credits.until_freed()).await;
+    Buf { memory: pool.allocate(&credit), _credit: credit }
+}
+
+impl Disk for RingDisk {
+    type Buf = Buf;
+    type Chunk = Chunk;
+    type File = File;
+
+    fn take(&self, len: usize) -> Option<Buf> {
+        let credit = self.inner.pool.credits.try_take(Credits::cost(len))?;
+        Some(Buf { memory: self.inner.pool.allocate(&credit), _credit: credit })
+    }
+
+    fn take_beside(&self, len: usize) -> Buf {
+        let credit = self.inner.pool.credits.take_beside(Credits::cost(len));
+        Buf { memory: Memory::from_heap(credit.bytes()), _credit: credit }
+    }
+
+    async fn lease(&self, len: usize) -> Buf {
+        let credit = self.inner.pool.credits.lease(Credits::cost(len)).await;
+        memory(&self.inner.pool, credit).await
+    }
+
+    fn try_lease(&self, len: usize) -> Option<Buf> {
+        let credit = self.inner.pool.credits.try_lease(Credits::cost(len))?;
+        Some(Buf { memory: self.inner.pool.take(&credit)?, _credit: credit })
+    }
+
+    fn seal(&self, buf: Buf, len: usize) -> Chunk {
+        Chunk::sealed(buf, len)
+    }
+
+    fn pool_free(&self) -> usize {
+        self.inner.pool.credits.free()
+    }
+
+    fn pool_size(&self) -> usize {
+        self.inner.pool.credits.size()
+    }
+
+    fn files_max(&self) -> usize {
+        self.inner.settings.files_max
+    }
+
+    fn now(&self) -> Instant {
+        crate::clock::monotonic()
+    }
+
+    async fn open(&self, name: &FileName, how: Open) -> DiskResult<File> {
+        let path = self.path(name);
+        let fd = self.run_blocking(DiskOp::Open, name, move || blocking_fs::open(&path, how)).await?;
+        let direct = self.in_time(DiskOp::Open, name, pin!(DirectFile::new(fd))).await?;
+        Ok(File { inner: Rc::new(OpenFile::new(direct, name.clone())) })
+    }
+
+    async fn bytes_in_place(&self, file: &File) -> DiskResult<u64> {
+        let (root, name) = (self.inner.root_fd.clone(), &file.inner.name);
+        let file = file.inner.fd().try_clone_to_owned().map_err(|e| disk_error(DiskOp::Flush, name, &e))?;
+        self.run_blocking(DiskOp::Flush, name, move || in_place::bytes(root, file)).await
+    }
+
+    async fn len(&self, file: &File) -> DiskResult<u64> {
+        let stat = rustix::fs::fstat(file.inner.fd())
+            .map_err(|e| disk_error(DiskOp::Open, &file.inner.name, &e.into()))?;
+        Ok(u64::try_from(stat.st_size).unwrap_or(0))
+    }
+
+    async fn is_lost(&self, name: &FileName, open: Option<&File>, len: u64) -> bool {
+        let (path, open) = (self.path(name), open.and_then(|file| file.inner.fd().try_clone_to_owned().ok()));
+        self.run_blocking(DiskOp::List, name, move || blocking_fs::is_lost(&path, open, len)).await
+            == Ok(true)
+    }
+
+    async fn allocate(&self, file: &File, len: u64) -> DiskResult<()> {
+        self.allocate_from(file, 0, len).await
+    }
+
+    async fn allocate_from(&self, file: &File, from: u64, len: u64) -> DiskResult<()> {
+        self.run(DiskOp::Allocate, file, pin!(file.allocate(from, len))).await
+    }
+
+    async fn write(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
+        check_transfer(at, chunk.len());
+        if !self.inner.faults.stalls_writes() {
+            return self.write_now(file, at, chunk).await;
+        }
+        let (disk, late, (tell, told)) = (self.clone(), file.clone(), oneshot::channel());
+        spawn(async move {
+            while disk.inner.faults.stalls_writes() {
+                Sleep::new(STALL_CHECK).await;
+            }
+            let _ = tell.send(disk.write_now(&late, at, chunk).await);
+        })
+        .detach();
+        let written = async { told.await.map_err(io::Error::other) };
+        self.in_time(DiskOp::Write, &file.inner.name, written).await?
+    }
+
+    /// Calls the kernel directly, because copying to the page cache does not wait for the disk. While the kernel throttles
+    /// such writes, they run on another thread, so that the core's other work continues.
+    async fn write_cached(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
+        check_transfer(at, chunk.len());
+        let began = self.now();
+        if self.inner.write_back.is_behind(began) {
+            Box::pin(self.write_on_thread(file, at, &chunk, blocking_fs::write_all_at)).await?;
+            self.inner.write_back.note(began, self.now());
+            return Ok(());
+        }
+        let step = Step::of(DiskOp::Write, &file.inner.name);
+        step.reached(Moment::Before);
+        fairness::note_write();
+        let work = fairness::begin();
+        let written = file.inner.cached().and_then(|cached| blocking_fs::write_all_at(cached, at, &chunk));
+        written.map_err(|e| disk_error(DiskOp::Write, &file.inner.name, &e))?;
+        step.reached(Moment::After);
+        self.inner.write_back.note(began, self.now());
+        work.end().await;
+        Ok(())
+    }
+
+    async fn write_durably(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
+        if self.inner.faults.skips(SkippedSync::Flush) {
+            return self.write_cached(file, at, chunk).await;
+        }
+        check_transfer(at, chunk.len());
+        self.write_on_thread(file, at, &chunk, blocking_fs::write_durably).await
+    }
+
+    async fn read(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
+        check_transfer(at, len);
+        // Outside the deadline: memory that others hold says nothing about the disk.
+        let credit = self.inner.pool.credits.lease(Credits::cost(len)).await;
+        let buf = memory(&self.inner.pool, credit).await;
+        self.read_into(file, at, len, buf).await
+    }
+
+    async fn read_into(&self, file: &File, at: u64, len: usize, buf: Buf) -> DiskResult<Chunk> {
+        assert!(len <= buf.len(), "read of {len} bytes exceeds its buffer");
+        self.run(DiskOp::Read, file, pin!(file.read_at(at, len, buf))).await
+    }
+
+    async fn read_cached(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
+        check_transfer(at, len);
+        let credit = self.inner.pool.credits.lease(Credits::cost(len)).await;
+        let buf = memory(&self.inner.pool, credit).await;
+        match self.in_time(DiskOp::Read, &file.inner.name, page_cache::read(file, at, len, buf)).await? {
+            Ok(chunk) => Ok(chunk),
+            // Perhaps only a descriptor was lacking; else the disk says itself what is wrong.
+            Err(buf) => self.read_into(file, at, len, buf).await,
+        }
+    }
+
+    async fn read_beside(&self, file: &File, parts: &[(u64, usize)]) -> Vec<DiskResult<Chunk>> {
+        let costs = parts.iter().map(|(_, len)| Credits::cost(*len)).collect();
+        let credits = self.inner.pool.credits.lease_beside(costs, self.inner.settings.beside_bytes_max).await;
+        let mut left = credits.into_iter().zip(parts);
+        let mut chunks = Vec::with_capacity(parts.len());
+        while chunks.len() < parts.len() {
+            let reads = left.by_ref().take(READS_AT_ONCE).map(|(credit, &(at, len))| {
+                check_transfer(at, len);
+                let (disk, file) = (self.clone(), file.clone());
+                let buf = Buf { memory: Memory::from_heap(credit.bytes()), _credit: credit };
+                spawn(async move { disk.read_into(&file, at, len, buf).await })
+            });
+            for read in reads.collect::<Vec<_>>() {
+                chunks.push(read.await);
+            }
+        }
+        chunks
+    }
+
+    async fn flush(&self, file: &File) -> DiskResult<()> {
+        self.flush_one(file).await
+    }
+
+    async fn flush_all(&self, files: &[File]) -> DiskResult<()> {
+        if files.len() >= SYNCFS_ABOVE {
+            return self.sync_file_system(files).await;
+        }
+        self.flush_each(files).await
+    }
+
+    async fn flush_each(&self, files: &[File]) -> DiskResult<()> {
+        let lanes: Vec<_> = (0..FLUSHES_AT_ONCE.min(files.len()))
+            .map(|lane| {
+                let disk = self.clone();
+                let files: Vec<File> = files.iter().skip(lane).step_by(FLUSHES_AT_ONCE).cloned().collect();
+                spawn(async move {
+                    let mut result = Ok(());
+                    for file in &files {
+                        result = result.and(disk.flush_one(file).await);
+                    }
+                    result
+                })
+            })
+            .collect();
+        let mut result = Ok(());
+        for lane in lanes {
+            result = result.and(lane.await);
+        }
+        result
+    }
+
+    async fn truncate(&self, file: &File, len: u64) -> DiskResult<()> {
+        let fd = file.inner.fd().try_clone_to_owned();
+        let fd = fd.map_err(|e| disk_error(DiskOp::Truncate, &file.inner.name, &e))?;
+        self.run_blocking(DiskOp::Truncate, &file.inner.name, move || Ok(rustix::fs::ftruncate(fd, len)?))
+            .await
+    }
+
+    async fn rename(&self, from: &FileName, to: &FileName) -> DiskResult<()> {
+        let (old, new) = (self.path(from), self.path(to));
+        let rename = move || blocking_fs::rename(&old, &new);
+        self.run_step(Step::renames(from, to), DiskOp::Rename, from, rename).await
+    }
+
+    async fn rename_to_new(&self, from: &FileName, to: &FileName) -> DiskResult<()> {
+        let (old, new) = (self.path(from), self.path(to));
+        let rename = move || blocking_fs::rename_to_new(&old, &new);
+        self.run_step(Step::renames(from, to), DiskOp::Rename, from, rename).await
+    }
+
+    async fn remove(&self, name: &FileName) -> DiskResult<()> {
+        let path = self.path(name);
+        self.run_blocking(DiskOp::Remove, name, move || blocking_fs::remove(&path)).await
+    }
+
+    async fn make_dir(&self, dir: &FileName) -> DiskResult<()> {
+        let (root, name) = (self.inner.root.clone(), dir.clone());
+        let sync = !self.inner.faults.skips(SkippedSync::SyncDir);
+        self.run_blocking(DiskOp::MakeDir, dir, move || {
+            let made = blocking_fs::make_dir(&root, &name)?;
+            if sync { made.sync() } else { Ok(()) }
+        })
+        .await
+    }
+
+    async fn add_dir(&self, dir: &FileName) -> DiskResult<()> {
+        let (root, name) = (self.inner.root.clone(), dir.clone());
+        self.run_blocking(DiskOp::MakeDir, dir, move || blocking_fs::make_dir(&root, &name).map(drop)).await
+    }
+
+    async fn sync_all(&self, files: &[File]) -> DiskResult<()> {
+        self.sync_file_system(files).await
+    }
+
+    async fn sync_dir(&self, dir: &FileName) -> DiskResult<()> {
+        let path = self.path(dir);
+        if self.inner.faults.skips(SkippedSync::SyncDir) {
+            return Ok(());
+        }
+        self.run_blocking(DiskOp::SyncDir, dir, move || blocking_fs::sync_dir(&path)).await
+    }
+
+    async fn list(&self, dir: &FileName) -> DiskResult<Vec<DirEntry>> {
+        let (root, name) = (self.inner.root.clone(), dir.clone());
+        self.run_blocking(DiskOp::List, dir, move || blocking_fs::list(&root, &name)).await
+    }
+
+    async fn lengths(&self, files: Vec<FileName>) -> DiskResult<Vec<Option<u64>>> {
+        let Some(first) = files.first().cloned() else { return Ok(Vec::new()) };
+        let root = self.inner.root.clone();
+        self.run_blocking(DiskOp::List, &first, move || blocking_fs::lengths(&root, &files)).await
+    }
+
+    async fn replace(&self, name: &FileName, bytes: Vec<u8>) -> DiskResult<()> {
+        let number = self.inner.next_temporary.replace(self.inner.next_temporary.get() + 1);
+        let path = self.path(name);
+        let temporary = path.with_file_name(format!("tmp-{}-{number}", name.base()));
+        let step = Step::of(DiskOp::Replace, name);
+        self.run_blocking(DiskOp::Replace, name, move || {
+            blocking_fs::replace(&path, &temporary, &bytes, || step.reached(Moment::Inside))
+        })
+        .await
+    }
+
+    async fn read_small(&self, name: &FileName, max: usize) -> DiskResult<Option<Vec<u8>>> {
+        let path = self.path(name);
+        match self.run_blocking(DiskOp::Read, name, move || blocking_fs::read_small(&path, max)).await? {
+            SmallFileRead::Missing => Ok(None),
+            SmallFileRead::Bytes(bytes) => Ok(Some(bytes)),
+            SmallFileRead::TooLarge => {
+                Err(DiskError { op: DiskOp::Read, file: name.clone(), fault: DiskFault::TooLarge, errno: 0 })
+            }
+        }
+    }
+
+    async fn pause(&self) {
+        fairness::rest().await;
+    }
+
+    async fn give_way(&self) {
+        fairness::give_way().await;
+    }
+
+    async fn space(&self) -> DiskResult<DiskSpace> {
+        // Asked several times a second for ever: nothing of ours is allocated for it.
+        let root = self.inner.root.clone();
+        self.run_blocking(DiskOp::List, &self.inner.lock, move || blocking_fs::space(&root)).await
+    }
+}

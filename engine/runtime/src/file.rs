@@ -1,0 +1,69 @@
+//! An open file, and what the kernel says when something with it fails.
+
+use std::cell::OnceCell;
+use std::io;
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::rc::Rc;
+
+use base::io::{DiskError, DiskFault, DiskOp, FileName};
+
+use crate::blocking_fs;
+use crate::transfers::DirectFile;
+
+/// An open file.
+#[derive(Clone, Debug)]
+pub struct File {
+    pub(crate) inner: Rc<OpenFile>,
+}
+
+#[derive(Debug)]
+pub(crate) struct OpenFile {
+    /// `None` once it is being closed.
+    direct: Option<DirectFile>,
+    pub(crate) name: FileName,
+    /// The same file through the page cache, once something was written so.
+    cached: OnceCell<OwnedFd>,
+}
+
+impl OpenFile {
+    pub(crate) fn new(direct: DirectFile, name: FileName) -> OpenFile {
+        OpenFile { direct: Some(direct), name, cached: OnceCell::new() }
+    }
+
+    /// The same file through the page cache.
+    pub(crate) fn cached(&self) -> io::Result<&OwnedFd> {
+        if let Some(file) = self.cached.get() {
+            return Ok(file);
+        }
+        // It is open already, so this looks nothing up on the disk.
+        let file = blocking_fs::open_cached(self.fd())?;
+        Ok(self.cached.get_or_init(|| file))
+    }
+
+    pub(crate) fn fd(&self) -> BorrowedFd<'_> {
+        self.direct().fd()
+    }
+
+    pub(crate) fn direct(&self) -> &DirectFile {
+        self.direct.as_ref().expect("it is open while it lives")
+    }
+}
+
+impl Drop for OpenFile {
+    fn drop(&mut self) {
+        if let Some(direct) = self.direct.take() {
+            direct.close();
+        }
+    }
+}
+
+pub(crate) fn disk_error(op: DiskOp, file: &FileName, error: &io::Error) -> DiskError {
+    let errno = error.raw_os_error().unwrap_or(0);
+    let fault = match errno {
+        libc::ENOENT => DiskFault::NotFound,
+        libc::ENOSPC | libc::EDQUOT => DiskFault::NoSpace,
+        libc::EMFILE | libc::ENFILE => DiskFault::NoDescriptor,
+        _ => DiskFault::Io,
+    };
+    DiskError { op, file: file.clone(), fault, errno }
+}

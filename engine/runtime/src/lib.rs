@@ -1,0 +1,79 @@
+//! The engine's I/O layer: per-core executors on io_uring or epoll, and direct disk I/O. It contains no broker logic.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | [`executor`] | starts executors |
+//! | `ring` | each core's I/O backend and task scheduler |
+//! | `rlimit` | raises resource limits |
+//! | [`large_pages`] | huge pages for I/O buffers |
+//! | [`fairness`] | makes busy tasks yield, so that the ring is polled |
+//! | [`offload`] | background threads for work that would stall an executor |
+//! | [`heap`] | returns unused heap memory to the OS |
+//! | [`lend`] | lends record bytes to another core |
+//! | `memory` | each executor's registered buffer region |
+//! | `glommio_region` | the buffer region when a core uses glommio's rings |
+//! | `pool` | credit-based buffer allocation |
+//! | `chunk` | writable buffers and their immutable, shared form |
+//! | `boxes` | reusable reference-counted allocations |
+//! | `file` | an open file |
+//! | `transfers` | reads, writes and flushes on every backend |
+//! | `page_cache` | buffered reads that use idle CPU time |
+//! | `write_back` | detects when the kernel throttles buffered writes |
+//! | `in_place` | finds the part of a file whose overwrites become durable with any flush of the device |
+//! | `disk` | [`RingDisk`]: implements `engine::io::Disk` |
+//! | [`clock`] | the process's monotonic clock |
+//! | `failpoint`, `faults` | crash and fault injection for tests; compiled out of releases |
+//! | `watchdog` | detects operations that exceed their deadline |
+//! | `blocking_fs` | calls that run on blocking threads, such as rename, list and directory fsync |
+//! | [`file_system`] | unsuitable file systems and mount options |
+//! | [`data_dir`] | the data directory lock and the direct I/O probe |
+//! | `past_errors` | clears the write errors that the kernel stored for an earlier process |
+//! | `read_only` | [`ReadOnlyDisk`]: reads a data directory without a runtime |
+//! | `dir_watch` | detects a removed or replaced data directory |
+//!
+//! Invariants:
+//! - A buffer acquires a credit for its rounded size before it is allocated. It holds the credit until the kernel
+//!   has finished with it, even if the requesting future is dropped.
+//! - Every operation has a deadline. After it the caller gets an error, and the operation continues in the
+//!   background.
+//! - Buffered writes are the only calls that may block an executor's thread. They move to other threads when `write_back`
+//!   detects blocking.
+
+pub mod clock;
+pub mod data_dir;
+pub mod executor;
+pub mod fairness;
+pub mod file_system;
+pub mod heap;
+pub mod large_pages;
+pub mod lend;
+pub mod offload;
+
+mod blocking_fs;
+mod boxes;
+mod chunk;
+mod dir_watch;
+mod disk;
+mod failpoint;
+mod faults;
+mod file;
+mod glommio_region;
+mod in_place;
+mod memory;
+mod page_cache;
+mod past_errors;
+mod pool;
+mod read_only;
+mod ring;
+mod rlimit;
+mod transfers;
+mod watchdog;
+mod write_back;
+
+pub use chunk::{Buf, Chunk};
+pub use dir_watch::{DirCheck, DirWatch};
+pub use disk::{DiskSettings, OP_DEADLINE, RingDisk, SYNCFS_ABOVE, ops_in_flight};
+pub use faults::{FaultPoints, SkippedSync};
+pub use file::File;
+pub use pool::PoolStats;
+pub use read_only::ReadOnlyDisk;

@@ -1,0 +1,262 @@
+//! Zero-copy socket sends (`IORING_OP_SENDMSG_ZC`).
+//!
+//! A send has two completions. The first reports how many bytes the socket accepted. Sends are non-blocking, so it
+//! arrives with the submission and there is never a send to cancel. The second, the *notification*, arrives when the
+//! kernel no longer reads the buffers, usually after the peer has acknowledged them. Until then the buffers are
+//! *pinned*. The ring owns them, so they outlive their connection if necessary.
+//!
+//! Whenever a zero-copy send is not possible, the caller sends the same bytes by copying. Nothing waits for a limit.
+
+use std::cell::{Cell, RefCell};
+use std::io::IoSlice;
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use base::Signal;
+use base::io::Pieces;
+use io_uring::opcode::SendMsgZc;
+use io_uring::types::Fd;
+use slab::Slab;
+
+use super::counters::IoCounter;
+use super::{Ring, RingKind};
+
+/// Smaller sends are copied, because page pinning and the notification have a fixed cost.
+const SEND_BYTES_MIN: usize = 32 * 1024;
+
+/// In `Auto` mode, sends with a smaller average slice are copied. Each slice pins at least one page and takes one of
+/// a packet's few fragments.
+const SLICE_BYTES_MIN: usize = 4096;
+
+/// A core stops using zero-copy sends while its pinned bytes reach `1 / CORE_SHARE` of its buffer pool.
+const CORE_SHARE: usize = 4;
+
+/// The same limit for one connection, which also gets at most half of the core's. This is Linux's default maximum for
+/// a TCP send buffer.
+const CONNECTION_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// How long a connection copies after locked memory ran out. Other connections may release theirs meanwhile.
+const MEMORY_BACKOFF: Duration = Duration::from_secs(10);
+
+/// `IORING_SEND_ZC_REPORT_USAGE` (Linux 6.2), which the `io-uring` crate does not export.
+const REPORT_USAGE: u16 = 1 << 3;
+
+/// `IORING_NOTIF_USAGE_ZC_COPIED`, a bit in the result of a notification.
+const USAGE_COPIED: i32 = 1 << 31;
+
+/// When an executor's connections use zero-copy sends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ZeroCopyMode {
+    /// For large sends, until the kernel reports that it copied the connection's data.
+    Auto,
+    /// For large sends, even if the kernel copies.
+    Always,
+    /// Never.
+    Never,
+}
+
+/// One core's sends that await their notification.
+#[derive(Debug)]
+pub(crate) struct PinnedSends {
+    mode: ZeroCopyMode,
+    bytes_max: usize,
+    bytes: Cell<usize>,
+    sends: RefCell<Slab<PinnedSend>>,
+}
+
+struct PinnedSend {
+    _buffers: Rc<dyn Pieces>,
+    /// The bytes that the socket accepted. A failed send has none, but may still get a notification.
+    bytes: usize,
+    connection: Rc<ConnectionState>,
+}
+
+#[derive(Debug, Default)]
+struct ConnectionState {
+    pinned_bytes: Cell<usize>,
+    is_disabled: Cell<bool>,
+    retry_at: Cell<Option<Instant>>,
+    is_reset: Cell<bool>,
+    released: Signal,
+}
+
+impl PinnedSends {
+    pub(crate) fn new(mode: ZeroCopyMode, pool_bytes: usize) -> PinnedSends {
+        PinnedSends {
+            mode,
+            bytes_max: pool_bytes / CORE_SHARE,
+            bytes: Cell::new(0),
+            sends: RefCell::default(),
+        }
+    }
+
+    fn has_capacity(&self, connection: &ConnectionState) -> bool {
+        self.bytes.get() < self.bytes_max
+            && connection.pinned_bytes.get() < CONNECTION_BYTES_MAX.min(self.bytes_max / 2)
+    }
+
+    fn pin(&self, send: PinnedSend) {
+        self.bytes.update(|bytes| bytes + send.bytes);
+        send.connection.pinned_bytes.update(|bytes| bytes + send.bytes);
+        self.sends.borrow_mut().insert(send);
+    }
+
+    /// Handles the notification for the send in `slot`, and drops its buffers.
+    pub(super) fn release(&self, slot: usize, usage: i32) {
+        let send = self.sends.borrow_mut().remove(slot);
+        let connection = &send.connection;
+        self.bytes.update(|bytes| bytes - send.bytes);
+        connection.pinned_bytes.update(|bytes| bytes - send.bytes);
+        if send.bytes > 0 && usage & USAGE_COPIED != 0 {
+            IoCounter::ZeroCopyBytesCopied.add(send.bytes);
+            if self.mode == ZeroCopyMode::Auto {
+                connection.is_disabled.set(true);
+            }
+        }
+        connection.released.notify();
+    }
+}
+
+impl Drop for PinnedSends {
+    fn drop(&mut self) {
+        // No notification arrives after the ring has closed, but the kernel may still transmit from these buffers.
+        self.sends.get_mut().drain().for_each(std::mem::forget);
+    }
+}
+
+impl std::fmt::Debug for PinnedSend {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "PinnedSend({} bytes)", self.bytes)
+    }
+}
+
+/// Returns the bytes of this thread's zero-copy sends that the kernel has not released.
+#[must_use]
+pub fn zero_copy_pinned_bytes() -> usize {
+    Ring::find().map_or(0, |ring| ring.pinned.bytes.get())
+}
+
+/// The zero-copy state of one TCP connection. Every call must pass the same socket.
+#[derive(Debug)]
+pub struct ZeroCopySender {
+    ring: Rc<Ring>,
+    state: Rc<ConnectionState>,
+}
+
+impl ZeroCopySender {
+    /// Creates the state for a new connection.
+    ///
+    /// # Panics
+    /// On a thread that [`crate::runtime`] did not start.
+    #[must_use]
+    pub fn on_this_core() -> ZeroCopySender {
+        let (ring, state) = (Ring::here(), ConnectionState::default());
+        state.is_disabled.set(ring.kind() != RingKind::Own || ring.pinned.mode == ZeroCopyMode::Never);
+        ZeroCopySender { ring, state: Rc::new(state) }
+    }
+
+    /// Sends a prefix of the buffers without copying or waiting, and returns its length. `bytes_max` is an upper bound
+    /// on their size, which saves the call to `buffers` for small sends.
+    ///
+    /// On `None` nothing was sent. The caller must use a plain send, which also reports a full or failed socket.
+    pub fn try_send<P: Pieces + 'static>(
+        &self,
+        socket: BorrowedFd<'_>,
+        bytes_max: usize,
+        buffers: impl FnOnce() -> P,
+    ) -> Option<usize> {
+        if bytes_max < SEND_BYTES_MIN || !self.is_enabled() {
+            return None;
+        }
+        if !self.ring.pinned.has_capacity(&self.state) {
+            IoCounter::ZeroCopyLimitHits.add(1);
+            return None;
+        }
+        let result = self.submit(socket, Rc::new(buffers()))?;
+        if result < 0 {
+            self.handle_error(-result);
+        }
+        usize::try_from(result).ok()
+    }
+
+    fn is_enabled(&self) -> bool {
+        !self.state.is_disabled.get() && self.state.retry_at.get().is_none_or(|at| at <= Instant::now())
+    }
+
+    fn is_worthwhile(&self, slices: &[IoSlice<'_>]) -> bool {
+        let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
+        bytes >= SEND_BYTES_MIN
+            && (self.ring.pinned.mode == ZeroCopyMode::Always || bytes >= slices.len() * SLICE_BYTES_MIN)
+    }
+
+    /// Returns the bytes sent or a negated errno, or `None` if the buffers are cheaper to copy.
+    fn submit(&self, socket: BorrowedFd<'_>, buffers: Rc<dyn Pieces>) -> Option<i32> {
+        let mut slices: Vec<IoSlice<'_>> =
+            buffers.pieces().into_iter().take(libc::UIO_MAXIOV as usize).map(IoSlice::new).collect();
+        if !self.is_worthwhile(&slices) {
+            return None;
+        }
+        // SAFETY: a `msghdr` consists of integers and nullable pointers.
+        let mut header: libc::msghdr = unsafe { std::mem::zeroed() };
+        header.msg_iov = slices.as_mut_ptr().cast();
+        header.msg_iovlen = slices.len() as _;
+        let entry = SendMsgZc::new(Fd(socket.as_raw_fd()), &raw const header)
+            .ioprio(REPORT_USAGE)
+            .flags((libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) as u32)
+            .build();
+        let slot = self.ring.pinned.sends.borrow().vacant_key();
+        // SAFETY: the header and the slice list outlive the call, and `IoSlice` has the layout of `iovec`. The bytes
+        // are borrowed from `buffers`, which is neither moved, mutated nor dropped before the notification.
+        let (result, is_pinned) = unsafe { self.ring.uring().send_now(entry, slot) };
+        let bytes = usize::try_from(result).unwrap_or(0);
+        IoCounter::ZeroCopyBytes.add(bytes);
+        if is_pinned {
+            self.ring.pinned.pin(PinnedSend { _buffers: buffers, bytes, connection: self.state.clone() });
+        }
+        Some(result)
+    }
+
+    fn handle_error(&self, errno: i32) {
+        match errno {
+            libc::ENOMEM | libc::ENOBUFS => {
+                IoCounter::ZeroCopyMemoryErrors.add(1);
+                self.state.retry_at.set(Some(Instant::now() + MEMORY_BACKOFF));
+            }
+            // Old kernels reject the opcode or the usage report with EINVAL.
+            libc::EINVAL | libc::EOPNOTSUPP | libc::EACCES => {
+                IoCounter::ZeroCopyUnsupported.add(1);
+                self.state.is_disabled.set(true);
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether the connection has pinned buffers whose release depends on the peer.
+    #[must_use]
+    pub fn is_pinned(&self) -> bool {
+        self.state.pinned_bytes.get() > 0 && !self.state.is_reset.get()
+    }
+
+    /// Waits until [`ZeroCopySender::is_pinned`] is false.
+    pub async fn until_released(&self) {
+        while self.is_pinned() {
+            self.state.released.wait().await;
+        }
+    }
+
+    /// Resets the connection if it has pinned buffers, which makes the kernel discard its unacknowledged data. After
+    /// an ordinary close, a peer that does not read could keep them pinned.
+    pub fn reset_if_pinned(&self, socket: BorrowedFd<'_>) {
+        if !self.is_pinned() {
+            return;
+        }
+        // Disconnecting takes effect at once, whereas a zero linger time waits for the descriptor to be closed.
+        if rustix::net::connect_unspec(socket).is_err() {
+            let _ = rustix::net::sockopt::set_socket_linger(socket, Some(Duration::ZERO));
+        }
+        self.state.is_reset.set(true);
+        self.state.is_disabled.set(true);
+        self.state.released.notify();
+    }
+}

@@ -1,0 +1,20 @@
+//! The contract of `engine::io::Disk`, on a real file system: with each kind of ring.
+
+use runtime::executor::{ExecutorSettings, RingKind};
+use runtime::{DiskSettings, RingDisk};
+use sim_machine::contract::POOL_BYTES;
+use sim_machine::{contract, contract_tests};
+
+use crate::common::{on, real_dir};
+
+fn on_real_disk(scenario: &'static str) {
+    for ring in RingKind::available() {
+        let settings = ExecutorSettings { pool_bytes: POOL_BYTES, ring, ..ExecutorSettings::default() };
+        on(settings, real_dir().path(), move |dir| async move {
+            let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
+            contract::run(scenario, disk).await;
+        });
+    }
+}
+
+sim_machine::for_each_scenario!(contract_tests, on_real_disk);

@@ -1,0 +1,61 @@
+//! Many files flushed at once, beside a journal that is waited for.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base::io::{BLOCK, Disk, FileName, IO_BYTES_MAX, Open};
+use runtime::executor::{sleep, spawn};
+use runtime::{DiskSettings, RingDisk, SYNCFS_ABOVE, ops_in_flight};
+
+use crate::common::{on_executor, real_dir};
+
+/// The threads of io_uring that flush are few: what stands in front of them all keeps every producer waiting.
+#[test]
+fn only_a_few_files_are_flushed_at_the_same_time() {
+    let dir = real_dir();
+    on_executor(dir.path(), 8 * IO_BYTES_MAX, |dir| async move {
+        let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
+        let mut files = Vec::new();
+        for number in 0..SYNCFS_ABOVE - 1 {
+            let file = disk.open(&FileName::new(format!("f{number}")), Open::OrCreate).await.unwrap();
+            let mut buf = disk.take(BLOCK).unwrap();
+            buf.fill(1);
+            disk.write(&file, 0, disk.seal(buf, BLOCK)).await.unwrap();
+            files.push(file);
+        }
+        let done = Rc::new(Cell::new(false));
+        let is_done = done.clone();
+        let flush = spawn(async move {
+            disk.flush_all(&files).await.unwrap();
+            is_done.set(true);
+        });
+        let mut most = 0;
+        while !done.get() {
+            most = most.max(ops_in_flight());
+            sleep(Duration::from_micros(20)).await;
+        }
+        flush.await;
+        assert!((1..=4).contains(&most), "{most} at a time");
+    });
+}
+
+/// ext4 says which blocks of a file were written: a segment that gets such a file needs no flush of its own for them.
+#[test]
+fn written_blocks_of_ext4_are_overwritten_in_place() {
+    const EXT4: i64 = 0xEF53;
+    let dir = real_dir();
+    let is_ext4 = rustix::fs::statfs(dir.path()).unwrap().f_type as i64 == EXT4;
+    let in_place = on_executor(dir.path(), 8 * IO_BYTES_MAX, |dir| async move {
+        let disk = RingDisk::open(dir, DiskSettings::default()).await.unwrap();
+        let file = disk.open(&FileName::new("f"), Open::OrCreate).await.unwrap();
+        disk.allocate(&file, 64 * BLOCK as u64).await.unwrap();
+        for at in (0..40).chain([42, 44]) {
+            let mut buf = disk.take(BLOCK).unwrap();
+            buf.fill(1);
+            disk.write(&file, at * BLOCK as u64, disk.seal(buf, BLOCK)).await.unwrap();
+        }
+        disk.bytes_in_place(&file).await.unwrap()
+    });
+    assert_eq!(in_place, if is_ext4 { 40 * BLOCK as u64 } else { 0 });
+}

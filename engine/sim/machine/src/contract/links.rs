@@ -1,0 +1,252 @@
+//! Every rule of [`engine::io::Network`], each a named scenario over any two places of one: `engine/sim/tests/it/contract.rs`
+//! runs them on the simulated network, `server/tests/it/peers.rs` on sockets.
+
+use std::future::{Future, poll_fn};
+use std::pin::pin;
+use std::task::Poll;
+
+use base::io::{Address, Link, LinkError, Network};
+
+use crate::world::both;
+
+/// Two places of a network.
+pub struct EndpointPair<N> {
+    /// Who dials.
+    pub here: N,
+    /// Who is dialled.
+    pub there: N,
+    /// Where that is.
+    pub address: Address,
+    /// Where nobody takes connections.
+    pub nowhere: Address,
+}
+
+/// Larger than any frame here.
+const BYTES_MAX: usize = 8 << 20;
+
+/// Calls a macro with the list of all scenarios.
+#[macro_export]
+macro_rules! for_each_link_scenario {
+    ($then:ident $(, $extra:path)?) => {
+        $then! { $($extra;)?
+            frames_arrive_whole_and_in_order_both_ways,
+            where_nobody_listens_nobody_is_reached,
+            the_end_comes_behind_the_last_frame_and_stays,
+            a_frame_above_the_limit_stays_where_it_is,
+            giving_up_to_receive_takes_nothing,
+            who_takes_nothing_holds_up_who_sends,
+            giving_up_to_send_ends_the_connection_and_no_frame_is_torn,
+            who_sends_to_nobody_learns_it,
+            a_connection_goes_on_on_another_core,
+            an_old_connection_delivers_beside_a_new_one,
+        }
+    };
+}
+
+macro_rules! dispatch {
+    ($($name:ident,)*) => {
+        /// Runs the scenario of this name.
+        ///
+        /// # Panics
+        /// If the network breaks the rule, or there is no such scenario.
+        pub async fn run<N: Network>(name: &str, ends: EndpointPair<N>) {
+            match name {
+                $(stringify!($name) => $name(&ends).await,)*
+                other => panic!("no scenario {other}"),
+            }
+        }
+    };
+}
+
+for_each_link_scenario!(dispatch);
+
+impl<N: Network> EndpointPair<N> {
+    /// Both ends of a connection: who dialled, and who was dialled.
+    async fn connect(&self) -> (N::Link, N::Link) {
+        let (ours, theirs) = both(self.here.dial(&self.address), self.there.accept()).await;
+        (ours.expect("somebody listens"), theirs)
+    }
+}
+
+/// A frame of so many bytes, each number another one.
+fn frame(number: usize, len: usize) -> Vec<u8> {
+    (0..len).map(|at| (at % 251) as u8 ^ (number % 241) as u8).collect()
+}
+
+async fn send<L: Link>(link: &L, frame: &[u8]) {
+    link.send(&[frame]).await.expect("a connection");
+}
+
+async fn receive<L: Link>(link: &L) -> Vec<u8> {
+    link.receive(BYTES_MAX).await.expect("a frame")
+}
+
+/// Whichever ends first; the other is given up.
+async fn first<A, B>(a: impl Future<Output = A>, b: impl Future<Output = B>) -> Result<A, B> {
+    let (mut a, mut b) = (pin!(a), pin!(b));
+    poll_fn(|cx| match a.as_mut().poll(cx) {
+        Poll::Ready(value) => Poll::Ready(Ok(value)),
+        Poll::Pending => b.as_mut().poll(cx).map(Err),
+    })
+    .await
+}
+
+/// Its value if it need not wait; else it is given up.
+async fn at_once<T>(job: impl Future<Output = T>) -> Option<T> {
+    first(job, async {}).await.ok()
+}
+
+/// Sends frames of this size until one must wait, which is given up: how many there were before it.
+async fn fill<L: Link>(link: &L, len: usize) -> usize {
+    for number in 0.. {
+        match at_once(link.send(&[&frame(number, len)])).await {
+            Some(sent) => sent.expect("a connection"),
+            None => return number,
+        }
+    }
+    unreachable!("memory ends before numbers do")
+}
+
+async fn frames_arrive_whole_and_in_order_both_ways<N: Network>(ends: &EndpointPair<N>) {
+    let sizes = [1, 0, 100, 5_000, 3 << 20, 7, 300_000];
+    let (ours, theirs) = ends.connect().await;
+    assert!(!ours.peer().is_empty() && !theirs.peer().is_empty());
+    for (from, to) in [(&ours, &theirs), (&theirs, &ours)] {
+        let sends = async {
+            for (number, len) in sizes.into_iter().enumerate() {
+                let bytes = frame(number, len);
+                // More parts than a kernel takes at once.
+                let parts: Vec<&[u8]> = bytes.chunks(1 + len / 2_000).collect();
+                from.send(&parts).await.expect("a connection");
+            }
+        };
+        let receives = async {
+            for (number, len) in sizes.into_iter().enumerate() {
+                assert!(receive(to).await == frame(number, len), "frame {number}");
+            }
+        };
+        both(sends, receives).await;
+    }
+}
+
+async fn where_nobody_listens_nobody_is_reached<N: Network>(ends: &EndpointPair<N>) {
+    let error = ends.here.dial(&ends.nowhere).await.err().expect("nobody is there");
+    assert!(matches!(error, LinkError::Unreachable(_)), "{error:?}");
+}
+
+async fn the_end_comes_behind_the_last_frame_and_stays<N: Network>(ends: &EndpointPair<N>) {
+    let (ours, theirs) = ends.connect().await;
+    for number in 0..3 {
+        send(&ours, &frame(number, 1_000)).await;
+    }
+    drop(ours);
+    for number in 0..3 {
+        assert!(receive(&theirs).await == frame(number, 1_000));
+    }
+    assert_eq!(theirs.receive(BYTES_MAX).await, Err(LinkError::Ended));
+    assert_eq!(theirs.receive(BYTES_MAX).await, Err(LinkError::Ended));
+}
+
+async fn a_frame_above_the_limit_stays_where_it_is<N: Network>(ends: &EndpointPair<N>) {
+    let (ours, theirs) = ends.connect().await;
+    send(&ours, &frame(0, 101)).await;
+    assert_eq!(theirs.receive(100).await, Err(LinkError::TooLong(101)));
+    assert_eq!(theirs.receive(100).await, Err(LinkError::TooLong(101)));
+    assert!(theirs.receive(101).await == Ok(frame(0, 101)));
+}
+
+async fn giving_up_to_receive_takes_nothing<N: Network>(ends: &EndpointPair<N>) {
+    let (ours, theirs) = ends.connect().await;
+    let (other, signals) = ends.connect().await;
+    assert!(at_once(theirs.receive(BYTES_MAX)).await.is_none());
+    for number in 0..20 {
+        let bytes = frame(number, 200_000);
+        let sends = async {
+            both(send(&ours, &bytes), send(&other, b"now")).await;
+        };
+        let receives = async {
+            let got = match first(theirs.receive(BYTES_MAX), signals.receive(BYTES_MAX)).await {
+                Ok(got) => {
+                    receive(&signals).await;
+                    got.expect("a frame")
+                }
+                Err(_) => receive(&theirs).await,
+            };
+            assert!(got == bytes, "frame {number}");
+        };
+        both(sends, receives).await;
+    }
+}
+
+async fn who_takes_nothing_holds_up_who_sends<N: Network>(ends: &EndpointPair<N>) {
+    const LEN: usize = 60_000;
+    let (ours, theirs) = ends.connect().await;
+    let (mut sent, mut waits) = (0, false);
+    while !waits {
+        let bytes = frame(sent, LEN);
+        let parts = [bytes.as_slice()];
+        let mut sends = pin!(ours.send(&parts));
+        waits = poll_fn(|cx| Poll::Ready(sends.as_mut().poll(cx).is_pending())).await;
+        sent += 1;
+        if waits {
+            // It goes on once the other side takes what there is.
+            let receives = async {
+                for number in 0..sent {
+                    assert!(receive(&theirs).await == frame(number, LEN), "frame {number}");
+                }
+            };
+            both(async { sends.await.expect("a connection") }, receives).await;
+        }
+    }
+    assert!(sent > 1, "something is taken ahead");
+}
+
+async fn giving_up_to_send_ends_the_connection_and_no_frame_is_torn<N: Network>(ends: &EndpointPair<N>) {
+    const LEN: usize = 60_000;
+    let (ours, theirs) = ends.connect().await;
+    let sent = fill(&ours, LEN).await;
+    assert_eq!(ours.send(&[b"more"]).await, Err(LinkError::Ended));
+    for number in 0..sent {
+        assert!(receive(&theirs).await == frame(number, LEN), "frame {number} of {sent}");
+    }
+    assert_eq!(theirs.receive(BYTES_MAX).await, Err(LinkError::Ended));
+}
+
+async fn who_sends_to_nobody_learns_it<N: Network>(ends: &EndpointPair<N>) {
+    let (ours, theirs) = ends.connect().await;
+    drop(theirs);
+    // It hears the end, and what it sends after that goes nowhere.
+    assert_eq!(ours.receive(BYTES_MAX).await, Err(LinkError::Ended));
+    let (other, signals) = ends.connect().await;
+    for _ in 0..100 {
+        if ours.send(&[b"hello?"]).await.is_err() {
+            assert_eq!(ours.send(&[b"hello?"]).await, Err(LinkError::Ended), "it stays gone");
+            return;
+        }
+        both(send(&other, b"time"), receive(&signals)).await;
+    }
+    panic!("a hundred frames were sent to nobody");
+}
+
+async fn a_connection_goes_on_on_another_core<N: Network>(ends: &EndpointPair<N>) {
+    let (ours, theirs) = ends.connect().await;
+    assert!(at_once(theirs.receive(BYTES_MAX)).await.is_none());
+    send(&ours, &frame(0, 1_000)).await;
+    send(&ours, &frame(1, 100_000)).await;
+    assert!(receive(&theirs).await == frame(0, 1_000));
+    let moved = <N::Link as Link>::adopt(theirs.hand_over().expect("a descriptor"));
+    assert!(receive(&moved).await == frame(1, 100_000));
+    send(&moved, b"here").await;
+    assert_eq!(receive(&ours).await, b"here");
+}
+
+async fn an_old_connection_delivers_beside_a_new_one<N: Network>(ends: &EndpointPair<N>) {
+    let (old, old_end) = ends.connect().await;
+    send(&old, b"old").await;
+    drop(old);
+    let (new, new_end) = ends.connect().await;
+    send(&new, b"new").await;
+    assert_eq!(receive(&new_end).await, b"new");
+    assert_eq!(receive(&old_end).await, b"old");
+    assert_eq!(old_end.receive(BYTES_MAX).await, Err(LinkError::Ended));
+}

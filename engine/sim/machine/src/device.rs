@@ -1,0 +1,68 @@
+//! Device behavior: total failure, the bandwidth cap and misdirected writes.
+
+use base::io::{BLOCK, FileName};
+
+use crate::world::World;
+
+/// The error rate of a failed disk, per million operations.
+const ALWAYS_PPM: u32 = 1_000_000;
+
+impl World {
+    /// Makes every operation on this disk fail with EIO.
+    pub fn fail_disk(&self) {
+        self.faults(|faults| faults.eio_ppm = ALWAYS_PPM);
+    }
+
+    /// Ends the I/O errors of this disk. Its files are kept.
+    pub fn repair_disk(&self) {
+        self.faults(|faults| faults.eio_ppm = 0);
+    }
+
+    /// Whether every operation on the disk fails.
+    pub fn has_disk_failed(&self) -> bool {
+        self.volume.faults.borrow().eio_ppm == ALWAYS_PPM
+    }
+
+    /// Whether any of these blocks of a file is bad.
+    pub(crate) fn is_unreadable(&self, name: &FileName, blocks: std::ops::Range<u64>) -> bool {
+        self.volume.faults.borrow().breaks_read_of(name, blocks)
+    }
+
+    /// Waits until the bandwidth cap lets these bytes through.
+    pub(crate) async fn throttle(&self, bytes: u64) {
+        let Some(cap) = self.volume.faults.borrow().write_cap.filter(|_| bytes > 0) else { return };
+        let delay = self.volume.storage.borrow_mut().throttle.charge(cap, self.now().mono, bytes);
+        self.sleep(delay).await;
+    }
+
+    /// Accounts for dirty pages that a flush writes from the page cache to the device.
+    pub(crate) async fn write_back(&self, bytes: u64) {
+        self.volume.storage.borrow_mut().counters.bytes_written_back += bytes;
+        self.throttle(bytes).await;
+    }
+
+    /// The position at which a write to `at` lands. It differs if the write is misdirected, and is `None` if it is lost.
+    pub(crate) fn place_write(
+        &self,
+        name: &FileName,
+        file_len: usize,
+        at: usize,
+        bytes: usize,
+    ) -> Option<usize> {
+        let (ppm, may_stray) = {
+            let faults = self.volume.faults.borrow();
+            (faults.stray_ppm, faults.may_stray(name))
+        };
+        if ppm == 0 || !may_stray || !self.random(|r| r.chance(ppm)) {
+            return Some(at);
+        }
+        self.volume.storage.borrow_mut().counters.strays += 1;
+        let positions = (file_len / BLOCK + 1).saturating_sub(bytes / BLOCK);
+        let place = self.random(|r| (r.coin() && positions > 0).then(|| r.index(positions) * BLOCK));
+        self.note(&[11, place.map_or(0, |p| p as u64 + 1)], || match place {
+            Some(place) => format!("  disk: that write is misdirected to {place}"),
+            None => "  disk: that write is lost".to_owned(),
+        });
+        place
+    }
+}

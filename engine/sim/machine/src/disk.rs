@@ -1,0 +1,597 @@
+//! [`SimDisk`]: the engine's disk over a world's storage.
+//!
+//! Every operation takes a while that the seed chooses, has its effect at the end of it, and may
+//! fail or hang as the world's faults say. Fresh buffers are full of noise, as recycled memory is.
+//! Before and after each operation that changes the disk the machine may stop.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base::Instant;
+use base::io::{
+    BLOCK, Credit, Credits, DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, DiskSpace, FileName,
+    Open,
+};
+
+use crate::descriptor::Descriptor;
+use crate::faults::{Buggify, CrashPoint, IoOutcome, LONG_DELAY_EVERY, SilentFault, StepSide, delay_us};
+pub use crate::file::File;
+use crate::file_system::NameError;
+use crate::in_flight::InFlightGuard;
+use crate::inode::{Inode, Write, WriteMode};
+use crate::memory::check_transfer;
+pub use crate::memory::{Buf, Chunk};
+use crate::world::World;
+
+/// After this long a stalled operation's caller gets a time-out, as in `store`.
+const DEADLINE: Duration = Duration::from_secs(30);
+
+/// Memory is refused this often in a million where that is made usual: more would only make a machine idle.
+const REFUSED_PPM: u32 = 20_000;
+
+const EIO: i32 = 5;
+const ENOSPC: i32 = 28;
+const EMFILE: i32 = 24;
+
+/// A core's view of a world's disk. Cloning shares it.
+#[derive(Clone)]
+pub struct SimDisk {
+    inner: Rc<Inner>,
+}
+
+struct Inner {
+    world: World,
+    life: u64,
+    pool: Rc<Credits>,
+}
+
+/// Segment files that a shard keeps open where a world does not say.
+const FILES_MAX: usize = 512;
+
+impl SimDisk {
+    pub(crate) fn new(world: World, pool_bytes: usize) -> SimDisk {
+        let life = world.inner.life.get();
+        SimDisk { inner: Rc::new(Inner { world, life, pool: Credits::new(pool_bytes) }) }
+    }
+
+    async fn read_blocks(&self, credit: Credit, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
+        let fate = self.begin_read(file, blocks(at, len));
+        if fate == IoOutcome::Stalls {
+            std::mem::forget(credit);
+            self.world().sleep(DEADLINE).await;
+            return Err(SimDisk::error(DiskOp::Read, &file.name, DiskFault::Timeout, 0));
+        }
+        self.pass(DiskOp::Read).await;
+        let range = at as usize..at as usize + len;
+        if fate == IoOutcome::Eio || !file.inode.borrow().is_readable(range.clone()) {
+            return Err(SimDisk::error(DiskOp::Read, &file.name, DiskFault::Io, EIO));
+        }
+        let chunk = Chunk::read(credit, file.inode.borrow().read(range));
+        let of_segment = if file.name.as_str().ends_with(".log") { chunk.len() as u64 } else { 0 };
+        self.storage(|s| {
+            s.counters.bytes_read += chunk.len() as u64;
+            s.counters.segment_bytes_read += of_segment;
+        });
+        Ok(chunk)
+    }
+
+    fn world(&self) -> &World {
+        &self.inner.world
+    }
+
+    fn storage<T>(&self, f: impl FnOnce(&mut crate::file_system::Storage) -> T) -> T {
+        f(&mut self.world().volume.storage.borrow_mut())
+    }
+
+    fn error(op: DiskOp, file: &FileName, fault: DiskFault, errno: i32) -> DiskError {
+        DiskError { op, file: file.clone(), fault, errno }
+    }
+
+    fn name_error(op: DiskOp, file: &FileName, error: NameError) -> DiskError {
+        match error {
+            NameError::NotFound => SimDisk::error(op, file, DiskFault::NotFound, 2),
+            NameError::IsDir => SimDisk::error(op, file, DiskFault::Io, 21),
+        }
+    }
+
+    /// Counts an operation and decides what becomes of it.
+    fn begin(&self, op: DiskOp) -> IoOutcome {
+        assert_eq!(self.inner.life, self.world().inner.life.get(), "a disk of a life that has ended");
+        let number = self.storage(|s| {
+            s.counters.ops += 1;
+            s.counters.ops
+        });
+        let faults = self.world().volume.faults.borrow();
+        let may = faults.eio_ops.is_empty() || faults.eio_ops.contains(&op);
+        let draws = |ppm: u32| ppm > 0 && self.world().random(|r| r.chance(ppm));
+        let fate = if faults.stall_at.contains(&number) || draws(faults.stall_ppm) {
+            IoOutcome::Stalls
+        } else if faults.eio_at.contains(&number) || (may && draws(faults.eio_ppm)) {
+            IoOutcome::Eio
+        } else {
+            IoOutcome::Works
+        };
+        if fate != IoOutcome::Works {
+            let now = self.world().now().mono;
+            self.storage(|s| (s.counters.faults, s.counters.last_fault) = (s.counters.faults + 1, Some(now)));
+        }
+        fate
+    }
+
+    /// Lets an operation take its time.
+    async fn pass(&self, op: DiskOp) {
+        let (usual, long) = delay_us(op);
+        let (slow, late) = {
+            let faults = self.world().volume.faults.borrow();
+            (faults.buggify.slows(op), faults.late(op))
+        };
+        let us = self.world().random(|r| {
+            let is_long = r.within(0..LONG_DELAY_EVERY) == 0 || slow && r.chance(Buggify::FIRES_PPM);
+            let max = if is_long { long } else { usual };
+            r.within(1..max)
+        });
+        self.world().sleep(Duration::from_micros(us) + late).await;
+    }
+
+    /// A step that changes the disk begins: the machine may stop before it.
+    async fn persist(&self, op: DiskOp, file: &FileName, at: u64, bytes: usize) -> u64 {
+        let step = self.storage(|s| {
+            s.counters.persist_steps += 1;
+            s.counters.persist_steps
+        });
+        self.world().note(&[op as u64, at, bytes as u64], || {
+            let place = if bytes > 0 { format!(" {bytes} bytes at {at}") } else { String::new() };
+            format!("  disk {step}: {op:?} {file}{place}")
+        });
+        self.stop_at(CrashPoint { step, side: StepSide::Before }).await;
+        step
+    }
+
+    /// It has had its effect: the machine may stop before anybody knows.
+    async fn persisted(&self, step: u64) {
+        self.stop_at(CrashPoint { step, side: StepSide::After }).await;
+    }
+
+    async fn stop_at(&self, here: CrashPoint) {
+        if self.world().stops_at(here) {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// The start of an operation that either works or fails before it did anything.
+    async fn operate(&self, op: DiskOp, file: &FileName) -> DiskResult<()> {
+        match self.begin(op) {
+            IoOutcome::Works => {
+                self.pass(op).await;
+                Ok(())
+            }
+            IoOutcome::Eio => {
+                self.pass(op).await;
+                Err(SimDisk::error(op, file, DiskFault::Io, EIO))
+            }
+            IoOutcome::Stalls => {
+                self.world().sleep(DEADLINE).await;
+                Err(SimDisk::error(op, file, DiskFault::Timeout, 0))
+            }
+        }
+    }
+
+    /// Whether a file may grow from `old` to `new` bytes.
+    fn grows(&self, op: DiskOp, file: &FileName, old: usize, new: usize) -> DiskResult<()> {
+        let capacity = self.world().volume.faults.borrow().capacity;
+        let more = new.saturating_sub(old) as u64;
+        match capacity {
+            Some(capacity) if more > 0 && self.storage(|s| s.used()) + more > capacity => {
+                Err(SimDisk::error(op, file, DiskFault::NoSpace, ENOSPC))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Marks the flush of these files now and makes it true after a while.
+    async fn flush_these(&self, files: &[File], alone: bool) -> DiskResult<()> {
+        let marks: Vec<u64> = files.iter().map(|f| f.inode.borrow().mark()).collect();
+        self.storage(|s| {
+            s.counters.flushes += files.len() as u64;
+            s.counters.syncs += 1;
+        });
+        let name = files[0].name.clone();
+        let step = self.persist(DiskOp::Flush, &name, 0, 0).await;
+        self.world().write_back(files.iter().map(|f| f.inode.borrow_mut().take_dirty_bytes()).sum()).await;
+        let mut result = self.operate(DiskOp::Flush, &name).await;
+        if files.len() > 1 && self.world().volume.faults.borrow().eio_flush_of_many {
+            self.storage(|s| s.counters.faults += 1);
+            result = Err(SimDisk::error(DiskOp::Flush, &name, DiskFault::Io, EIO));
+        }
+        for (file, mark) in files.iter().zip(marks) {
+            match &result {
+                Ok(()) if self.world().volume.faults.borrow().lies_of_flush(&file.name, alone) => {}
+                Ok(()) => file.inode.borrow_mut().flushed(mark),
+                Err(_) if self.world().volume.faults.borrow().drops_cache => {
+                    file.inode.borrow_mut().dropped(mark);
+                }
+                Err(_) => self.world().random(|r| file.inode.borrow_mut().flush_failed(mark, r)),
+            }
+        }
+        self.persisted(step).await;
+        result
+    }
+
+    /// These changes of names are durable.
+    fn name(&self, changes: &[u64]) {
+        if self.world().volume.faults.borrow().lie != Some(SilentFault::Names) {
+            self.storage(|s| s.synced(changes));
+        }
+    }
+}
+
+/// The blocks that a transfer touches.
+fn blocks(at: u64, len: usize) -> std::ops::Range<u64> {
+    at / BLOCK as u64..(at + len as u64) / BLOCK as u64
+}
+
+impl Disk for SimDisk {
+    type Buf = Buf;
+    type Chunk = Chunk;
+    type File = File;
+
+    fn take(&self, len: usize) -> Option<Buf> {
+        let refuses = self.world().volume.faults.borrow().buggify.refuse_memory
+            && self.world().random(|r| r.chance(REFUSED_PPM));
+        let noise = self.world().random(|r| r.bits() as u8);
+        let credit = if refuses { None } else { self.inner.pool.try_take(Credits::cost(len)) };
+        credit.map(|credit| Buf::new(credit, noise))
+    }
+
+    fn take_beside(&self, len: usize) -> Buf {
+        let noise = self.world().random(|r| r.bits() as u8);
+        Buf::new(self.inner.pool.take_beside(Credits::cost(len)), noise)
+    }
+
+    async fn lease(&self, len: usize) -> Buf {
+        Buf::new(self.inner.pool.lease(Credits::cost(len)).await, self.world().random(|r| r.bits() as u8))
+    }
+
+    fn try_lease(&self, len: usize) -> Option<Buf> {
+        Some(Buf::new(self.inner.pool.try_lease(Credits::cost(len))?, 0xA5))
+    }
+
+    fn seal(&self, buf: Buf, len: usize) -> Chunk {
+        Chunk::seal(buf, len)
+    }
+
+    fn pool_free(&self) -> usize {
+        self.inner.pool.free()
+    }
+
+    fn now(&self) -> Instant {
+        self.world().now().mono
+    }
+
+    fn pool_size(&self) -> usize {
+        self.inner.pool.size()
+    }
+
+    fn files_max(&self) -> usize {
+        self.world().volume.faults.borrow().files_max.unwrap_or(FILES_MAX)
+    }
+
+    async fn open(&self, name: &FileName, how: Open) -> DiskResult<File> {
+        self.operate(DiskOp::Open, name).await?;
+        let refused = || SimDisk::error(DiskOp::Open, name, DiskFault::NoDescriptor, EMFILE);
+        let descriptor = match name.as_str().starts_with("topics/") {
+            true => Some(Rc::new(Descriptor::take(self.world()).ok_or_else(refused)?)),
+            false => None,
+        };
+        let is_there = self.storage(|s| matches!(s.file(name), Ok(Some(_))));
+        let step = match how {
+            Open::OrCreate if !is_there => Some(self.persist(DiskOp::Open, name, 0, 0).await),
+            _ => None,
+        };
+        let inode =
+            self.storage(|s| s.open(name, how)).map_err(|e| SimDisk::name_error(DiskOp::Open, name, e))?;
+        if let Some(step) = step {
+            self.persisted(step).await;
+        }
+        Ok(File { name: Rc::new(name.clone()), inode, _descriptor: descriptor })
+    }
+
+    async fn len(&self, file: &File) -> DiskResult<u64> {
+        Ok(file.inode.borrow().len() as u64)
+    }
+
+    async fn is_lost(&self, name: &FileName, open: Option<&File>, len: u64) -> bool {
+        let Ok(Some(found)) = self.storage(|s| s.file(name)) else { return true };
+        open.is_some_and(|open| !Rc::ptr_eq(&open.inode, &found)) || len > found.borrow().len() as u64
+    }
+
+    async fn allocate(&self, file: &File, len: u64) -> DiskResult<()> {
+        self.allocate_from(file, 0, len).await
+    }
+
+    async fn allocate_from(&self, file: &File, from: u64, len: u64) -> DiskResult<()> {
+        let step = self.persist(DiskOp::Allocate, &file.name, 0, len as usize).await;
+        self.operate(DiskOp::Allocate, &file.name).await?;
+        let (from, len) = (from as usize, len as usize);
+        self.grows(DiskOp::Allocate, &file.name, file.inode.borrow().allocated_bytes(from..len), len - from)?;
+        file.inode.borrow_mut().allocate(from, len);
+        self.persisted(step).await;
+        Ok(())
+    }
+
+    async fn write(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
+        self.write_as(WriteMode::Direct, file, at, chunk).await
+    }
+
+    async fn write_cached(&self, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
+        self.storage(|s| s.counters.bytes_written_cached += chunk.len() as u64);
+        self.write_as(WriteMode::Buffered, file, at, chunk).await
+    }
+
+    async fn read(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
+        check_transfer(at, len);
+        let credit = self.inner.pool.lease(Credits::cost(len)).await;
+        self.read_blocks(credit, file, at, len).await
+    }
+
+    async fn read_into(&self, file: &File, at: u64, len: usize, buf: Buf) -> DiskResult<Chunk> {
+        self.storage(|s| s.counters.bytes_read_leased += len as u64);
+        self.read_blocks(buf.credit, file, at, len).await
+    }
+
+    async fn read_cached(&self, file: &File, at: u64, len: usize) -> DiskResult<Chunk> {
+        let chunk = self.read(file, at, len).await?;
+        let late = self.world().volume.faults.borrow().cache_late;
+        if !late.is_zero() {
+            self.world().sleep(late).await;
+        }
+        self.storage(|s| s.counters.bytes_read_cached += chunk.len() as u64);
+        Ok(if self.world().volume.faults.borrow().cache_rots { chunk.rotten() } else { chunk })
+    }
+
+    async fn read_beside(&self, file: &File, parts: &[(u64, usize)]) -> Vec<DiskResult<Chunk>> {
+        let (costs, pool) = (parts.iter().map(|(_, len)| Credits::cost(*len)).collect(), &self.inner.pool);
+        let mut chunks = Vec::new();
+        for (credit, &(at, len)) in pool.lease_beside(costs, pool.size()).await.into_iter().zip(parts) {
+            chunks.push(self.read_blocks(credit, file, at, len).await);
+        }
+        chunks
+    }
+
+    async fn flush(&self, file: &File) -> DiskResult<()> {
+        self.flush_these(std::slice::from_ref(file), true).await
+    }
+
+    async fn bytes_in_place(&self, file: &File) -> DiskResult<u64> {
+        self.flush(file).await?;
+        Ok(file.inode.borrow().bytes_written())
+    }
+
+    async fn flush_with(&self, file: &File, others: &[File]) -> DiskResult<()> {
+        let marks: Vec<u64> = others.iter().map(|f| f.inode.borrow().mark()).collect();
+        let flushed = self.flush(file).await;
+        for (other, mark) in others.iter().zip(marks) {
+            if flushed.is_ok() && !self.world().volume.faults.borrow().lies_of_flush(&file.name, true) {
+                other.inode.borrow_mut().flushed_in_place(mark);
+            }
+        }
+        flushed
+    }
+
+    async fn flush_all(&self, files: &[File]) -> DiskResult<()> {
+        if files.is_empty() { Ok(()) } else { self.flush_these(files, false).await }
+    }
+
+    async fn truncate(&self, file: &File, len: u64) -> DiskResult<()> {
+        let step = self.persist(DiskOp::Truncate, &file.name, len, 0).await;
+        self.operate(DiskOp::Truncate, &file.name).await?;
+        file.inode.borrow_mut().set_len(len as usize);
+        self.persisted(step).await;
+        Ok(())
+    }
+
+    async fn rename(&self, from: &FileName, to: &FileName) -> DiskResult<()> {
+        let step = self.persist(DiskOp::Rename, from, 0, 0).await;
+        self.operate(DiskOp::Rename, from).await?;
+        self.storage(|s| s.rename(from, to)).map_err(|e| SimDisk::name_error(DiskOp::Rename, from, e))?;
+        self.persisted(step).await;
+        Ok(())
+    }
+
+    async fn remove(&self, name: &FileName) -> DiskResult<()> {
+        let step = self.persist(DiskOp::Remove, name, 0, 0).await;
+        self.operate(DiskOp::Remove, name).await?;
+        self.storage(|s| s.remove(name));
+        self.persisted(step).await;
+        Ok(())
+    }
+
+    async fn make_dir(&self, dir: &FileName) -> DiskResult<()> {
+        let step = self.persist(DiskOp::MakeDir, dir, 0, 0).await;
+        self.operate(DiskOp::MakeDir, dir).await?;
+        let names =
+            self.storage(|s| s.make_dir(dir)).map_err(|e| SimDisk::name_error(DiskOp::MakeDir, dir, e))?;
+        self.pass(DiskOp::MakeDir).await;
+        self.storage(|s| s.synced(&names));
+        self.persisted(step).await;
+        Ok(())
+    }
+
+    async fn add_dir(&self, dir: &FileName) -> DiskResult<()> {
+        let step = self.persist(DiskOp::MakeDir, dir, 0, 0).await;
+        self.operate(DiskOp::MakeDir, dir).await?;
+        self.storage(|s| s.make_dir(dir)).map_err(|e| SimDisk::name_error(DiskOp::MakeDir, dir, e))?;
+        self.persisted(step).await;
+        Ok(())
+    }
+
+    async fn sync_all(&self, files: &[File]) -> DiskResult<()> {
+        self.storage(|s| s.counters.syncs_of_all += 1);
+        let names = self.storage(|s| s.all_names());
+        self.world().write_back(self.storage(|s| s.take_dirty_bytes())).await;
+        if files.is_empty() {
+            let root = FileName::new("data");
+            let step = self.persist(DiskOp::SyncDir, &root, 0, 0).await;
+            self.operate(DiskOp::SyncDir, &root).await?;
+            self.storage(|s| s.counters.syncs += 1);
+            self.name(&names);
+            self.persisted(step).await;
+        } else {
+            self.flush_these(files, false).await?;
+            self.name(&names);
+        }
+        Ok(())
+    }
+
+    async fn sync_dir(&self, dir: &FileName) -> DiskResult<()> {
+        let names =
+            self.storage(|s| s.names_of(dir)).map_err(|e| SimDisk::name_error(DiskOp::SyncDir, dir, e))?;
+        let step = self.persist(DiskOp::SyncDir, dir, 0, 0).await;
+        self.operate(DiskOp::SyncDir, dir).await?;
+        self.storage(|s| s.counters.syncs += 1);
+        self.name(&names);
+        self.persisted(step).await;
+        Ok(())
+    }
+
+    async fn list(&self, dir: &FileName) -> DiskResult<Vec<DirEntry>> {
+        self.operate(DiskOp::List, dir).await?;
+        Ok(self.storage(|s| s.list(dir)))
+    }
+
+    async fn lengths(&self, files: Vec<FileName>) -> DiskResult<Vec<Option<u64>>> {
+        let Some(first) = files.first() else { return Ok(Vec::new()) };
+        self.operate(DiskOp::List, first).await?;
+        let length = |name| Some(self.storage(|s| s.file(name)).ok()??.borrow().len() as u64);
+        Ok(files.iter().map(length).collect())
+    }
+
+    async fn replace(&self, name: &FileName, bytes: Vec<u8>) -> DiskResult<()> {
+        let step = self.persist(DiskOp::Replace, name, 0, bytes.len()).await;
+        self.operate(DiskOp::Replace, name).await?;
+        let old = self.storage(|s| s.file(name)).ok().flatten().map_or(0, |i| i.borrow().len());
+        self.grows(DiskOp::Replace, name, old, bytes.len())?;
+        let inode = Rc::new(RefCell::new(Inode::sure(bytes)));
+        let number = self
+            .storage(|s| s.put(name, inode))
+            .map_err(|e| SimDisk::name_error(DiskOp::Replace, name, e))?;
+        self.pass(DiskOp::Replace).await;
+        self.storage(|s| {
+            // Its bytes, then its name.
+            s.counters.syncs += 2;
+            s.synced(&[number]);
+        });
+        self.persisted(step).await;
+        Ok(())
+    }
+
+    async fn read_small(&self, name: &FileName, max: usize) -> DiskResult<Option<Vec<u8>>> {
+        self.operate(DiskOp::Read, name).await?;
+        let file = self.storage(|s| s.file(name)).map_err(|e| SimDisk::name_error(DiskOp::Read, name, e))?;
+        let Some(inode) = file else { return Ok(None) };
+        let len = inode.borrow().len();
+        if len > max {
+            return Err(SimDisk::error(DiskOp::Read, name, DiskFault::TooLarge, 0));
+        }
+        let is_bad = self.world().is_unreadable(name, 0..u64::MAX);
+        if is_bad || !inode.borrow().is_readable(0..len) {
+            return Err(SimDisk::error(DiskOp::Read, name, DiskFault::Io, EIO));
+        }
+        let (memory, range) = inode.borrow().read(0..len);
+        self.storage(|s| {
+            s.counters.reads += 1;
+            s.counters.bytes_read += len as u64;
+            s.counters.note_file_read(name);
+        });
+        Ok(Some(memory[range].to_vec()))
+    }
+
+    async fn pause(&self) {
+        self.world().sleep(Duration::from_micros(1)).await;
+    }
+
+    async fn give_way(&self) {
+        crate::runtime::maybe_take_turns(self.world()).await;
+    }
+
+    async fn space(&self) -> DiskResult<DiskSpace> {
+        /// What a disk without a limit says.
+        const PLENTY: u64 = 1 << 40;
+        let total = self.world().volume.faults.borrow().capacity.unwrap_or(PLENTY);
+        Ok(DiskSpace { free: total.saturating_sub(self.storage(|s| s.used())), total })
+    }
+}
+
+impl SimDisk {
+    async fn write_as(&self, mode: WriteMode, file: &File, at: u64, chunk: Chunk) -> DiskResult<()> {
+        check_transfer(at, chunk.len());
+        let first_mode = file.inode.borrow_mut().begin_write(mode, blocks(at, chunk.len()));
+        assert_eq!(mode, first_mode, "direct and buffered writes share {}", file.name);
+        self.storage(|s| {
+            s.counters.writes += 1;
+            s.counters.bytes_written += chunk.len() as u64;
+        });
+        let step = self.persist(DiskOp::Write, &file.name, at, chunk.len()).await;
+        let blocks = blocks(at, chunk.len());
+        let at = at as usize;
+        let mut fate = self.begin(DiskOp::Write);
+        if self.world().volume.faults.borrow().stalls_write_of(&file.name) {
+            self.storage(|s| s.counters.faults += 1);
+            fate = IoOutcome::Stalls;
+        }
+        if self.world().volume.faults.borrow().breaks_write_of(&file.name) {
+            self.storage(|s| s.counters.faults += 1);
+            fate = IoOutcome::Eio;
+        }
+        let allocated = file.inode.borrow().allocated_bytes(at..at + chunk.len());
+        self.grows(DiskOp::Write, &file.name, allocated, chunk.len())?;
+        let number = self.storage(|s| s.counters.ops);
+        let bytes = chunk.memory();
+        let place = self.world().place_write(&file.name, file.inode.borrow().len(), at, bytes.len());
+        if place != Some(at) {
+            file.inode.borrow_mut().lose_write(at, bytes.len());
+        }
+        if let Some(place) = place {
+            let write = Write { at: place, bytes, astray: place != at };
+            self.world().volume.in_flight.borrow_mut().insert(number, (file.inode.clone(), write));
+        }
+        if fate == IoOutcome::Stalls {
+            // Never seen again, and neither is its buffer.
+            std::mem::forget(chunk);
+            self.world().sleep(DEADLINE).await;
+            return Err(SimDisk::error(DiskOp::Write, &file.name, DiskFault::Timeout, 0));
+        }
+        let under_way = InFlightGuard { world: self.world(), number };
+        if mode == WriteMode::Direct {
+            self.world().throttle(chunk.len() as u64).await;
+        }
+        self.pass(DiskOp::Write).await;
+        if fate == IoOutcome::Eio {
+            if self.world().random(|r| r.coin()) {
+                self.world().volume.in_flight.borrow_mut().remove(&number);
+            }
+            if self.world().volume.faults.borrow().lies_of_write(&file.name) {
+                return Ok(());
+            }
+            return Err(SimDisk::error(DiskOp::Write, &file.name, DiskFault::Io, EIO));
+        }
+        drop(under_way);
+        self.world().volume.faults.borrow_mut().heal(&file.name, blocks);
+        self.persisted(step).await;
+        Ok(())
+    }
+
+    fn begin_read(&self, file: &File, blocks: std::ops::Range<u64>) -> IoOutcome {
+        self.storage(|s| {
+            s.counters.reads += 1;
+            s.counters.note_file_read(&file.name);
+        });
+        let fate = self.begin(DiskOp::Read);
+        if fate == IoOutcome::Works && self.world().is_unreadable(&file.name, blocks) {
+            self.storage(|s| s.counters.faults += 1);
+            return IoOutcome::Eio;
+        }
+        fate
+    }
+}

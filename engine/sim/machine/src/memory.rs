@@ -1,0 +1,96 @@
+//! Memory of a simulated core: buffers and chunks, each with its credit.
+
+use std::fmt;
+use std::ops::{Deref, DerefMut, Range};
+use std::rc::Rc;
+
+use base::io::{BLOCK, Credit, IO_BYTES_MAX, Slice};
+
+use crate::inode::Memory;
+
+/// Memory with one owner.
+pub struct Buf {
+    bytes: Vec<u8>,
+    pub(crate) credit: Credit,
+}
+
+impl Buf {
+    /// A buffer whose every byte is `noise`, as recycled memory is full of something.
+    pub(crate) fn new(credit: Credit, noise: u8) -> Buf {
+        // Not `vec![noise; n]`: an unoptimised build does that byte by byte.
+        Buf { bytes: [noise].repeat(credit.bytes()), credit }
+    }
+}
+
+impl Deref for Buf {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl DerefMut for Buf {
+    fn deref_mut(&mut self) -> &mut [u8] {
+        &mut self.bytes
+    }
+}
+
+pub(crate) fn check_transfer(at: u64, len: usize) {
+    assert!(at.is_multiple_of(BLOCK as u64) && len.is_multiple_of(BLOCK), "transfer of {len} bytes at {at}");
+    assert!(len > 0 && len <= IO_BYTES_MAX, "transfer of {len} bytes");
+}
+
+/// Sealed memory, or a part of what a file holds.
+#[derive(Clone)]
+pub struct Chunk {
+    bytes: Memory,
+    range: Range<usize>,
+    _credit: Rc<Credit>,
+}
+
+impl Deref for Chunk {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.bytes[self.range.clone()]
+    }
+}
+
+impl fmt::Debug for Chunk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Chunk({} bytes)", self.range.len())
+    }
+}
+
+impl Chunk {
+    /// What was read under a credit.
+    pub(crate) fn read(credit: Credit, (bytes, range): (Memory, Range<usize>)) -> Chunk {
+        Chunk { bytes, range, _credit: Rc::new(credit) }
+    }
+
+    pub(crate) fn seal(buf: Buf, len: usize) -> Chunk {
+        let Buf { mut bytes, credit } = buf;
+        assert!(len <= bytes.len(), "{len} bytes of a buffer of {}", bytes.len());
+        bytes.truncate(len);
+        Chunk { bytes: Rc::new(bytes), range: 0..len, _credit: Rc::new(credit) }
+    }
+
+    /// The same but for a bit in the middle.
+    pub(crate) fn rotten(self) -> Chunk {
+        let mut bytes = self.to_vec();
+        bytes.iter_mut().skip(self.len() / 2).take(1).for_each(|byte| *byte ^= 1);
+        Chunk { range: 0..bytes.len(), bytes: Rc::new(bytes), ..self }
+    }
+
+    /// Its memory: the sealed buffer, or a copy of the part of a file that was read and is written again.
+    pub(crate) fn memory(&self) -> Memory {
+        if self.range == (0..self.bytes.len()) { self.bytes.clone() } else { Rc::new(self.to_vec()) }
+    }
+}
+
+/// The bytes that a read brought, in one piece.
+#[must_use]
+pub fn joined(slices: &[Slice<Chunk>]) -> Vec<u8> {
+    slices.iter().map(|slice| &slice[..]).collect::<Vec<_>>().concat()
+}

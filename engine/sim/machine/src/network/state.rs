@@ -1,0 +1,366 @@
+//! All connections between machines, what is due when, and what goes wrong.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
+use std::task::{Context, Poll, Waker};
+
+use base::io::{Address, LinkError};
+
+use super::faults::{NetFaultCounts, NetFaults};
+use super::pipe::{ReceiveOutcome, SendOutcome, SimPipe};
+use crate::random::Random;
+
+const US: u64 = 1_000;
+const MS: u64 = 1_000 * US;
+
+/// How long a frame is under way, and a slow one.
+const LATENCY: std::ops::Range<u64> = 30 * US..500 * US;
+const SLOW: std::ops::Range<u64> = MS..300 * MS;
+
+/// For how long one direction stands still.
+const STALL: std::ops::Range<u64> = MS..5_000 * MS;
+
+/// A dial that nobody hears is tried again after this, as kernels do.
+const DIAL_AGAIN: u64 = 1_000 * MS;
+
+/// What silence never ends.
+const FOR_EVER: u64 = u64::MAX;
+
+/// A connection; the first way is that of who dialled.
+type PipePair = [SimPipe; 2];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    /// Something may arrive on this way of a connection.
+    Look(u64, usize),
+    /// A dial reaches its machine.
+    Connect(u64),
+}
+
+struct Dial {
+    from: usize,
+    to: Option<usize>,
+    result: Option<Result<u64, LinkError>>,
+    waker: Option<Waker>,
+}
+
+/// A core that takes connections.
+struct SimListener {
+    machine: usize,
+    came: VecDeque<u64>,
+    waker: Option<Waker>,
+}
+
+pub(super) struct State {
+    now: u64,
+    random: Random,
+    pub(super) faults: NetFaults,
+    pub(super) broken: NetFaultCounts,
+    blocked: BTreeSet<(usize, usize)>,
+    /// Machines whose inter-broker port drops everything sent to it.
+    closed_ports: BTreeSet<usize>,
+    events: BinaryHeap<Reverse<(u64, u64, Event)>>,
+    last: u64,
+    connections: BTreeMap<u64, PipePair>,
+    dials: BTreeMap<u64, Dial>,
+    doors: BTreeMap<u64, SimListener>,
+}
+
+impl State {
+    pub(super) fn new(random: Random) -> State {
+        State {
+            now: 0,
+            random,
+            faults: NetFaults::default(),
+            broken: NetFaultCounts::default(),
+            blocked: BTreeSet::new(),
+            closed_ports: BTreeSet::new(),
+            events: BinaryHeap::new(),
+            last: 0,
+            connections: BTreeMap::new(),
+            dials: BTreeMap::new(),
+            doors: BTreeMap::new(),
+        }
+    }
+
+    fn number(&mut self) -> u64 {
+        self.last += 1;
+        self.last
+    }
+
+    fn at(&mut self, time: u64, event: Event) {
+        let number = self.number();
+        self.events.push(Reverse((time, number, event)));
+    }
+
+    pub(super) fn next_event(&self) -> Option<u64> {
+        self.events.peek().map(|Reverse((time, ..))| *time)
+    }
+
+    pub(super) fn advance(&mut self, now: u64) {
+        self.now = now;
+        while self.next_event().is_some_and(|time| time <= now) {
+            let Some(Reverse((_, _, event))) = self.events.pop() else { return };
+            match event {
+                Event::Look(connection, way) => self.deliver(connection, way),
+                Event::Connect(dial) => self.connect(dial),
+            }
+        }
+    }
+
+    fn is_blocked(&self, from: usize, to: usize) -> bool {
+        self.blocked.contains(&(from, to))
+    }
+
+    fn deliver(&mut self, connection: u64, way: usize) {
+        let now = self.now;
+        let Some(ways) = self.connections.get_mut(&connection) else { return };
+        let this = &mut ways[way];
+        if self.blocked.contains(&(this.from, this.to)) || way == 0 && self.closed_ports.contains(&this.to) {
+            return;
+        }
+        // The kernel of a machine that nobody listens on any more says so.
+        if this.deliver(now) {
+            this.close();
+        }
+    }
+
+    /// Looks at every way again, now that something stands in the way of none or of fewer.
+    fn look_at_all(&mut self) {
+        let all: Vec<u64> = self.connections.keys().copied().collect();
+        for (connection, way) in all.into_iter().flat_map(|connection| [(connection, 0), (connection, 1)]) {
+            let ways = &self.connections[&connection][way];
+            let time = self.now.max(ways.stalled_until);
+            if time < FOR_EVER {
+                self.at(time, Event::Look(connection, way));
+            }
+        }
+    }
+
+    pub(super) fn block(&mut self, from: usize, to: usize, blocked: bool) {
+        match blocked {
+            true => self.blocked.insert((from, to)),
+            false => self.blocked.remove(&(from, to)),
+        };
+        self.look_at_all();
+    }
+
+    pub(super) fn close_port(&mut self, machine: usize, closed: bool) {
+        match closed {
+            true => self.closed_ports.insert(machine),
+            false => self.closed_ports.remove(&machine),
+        };
+        self.look_at_all();
+    }
+
+    pub(super) fn heal(&mut self) {
+        self.faults = NetFaults::default();
+        self.blocked.clear();
+        self.closed_ports.clear();
+        for way in self.connections.values_mut().flatten().filter(|way| way.stalled_until < FOR_EVER) {
+            way.stalled_until = 0;
+        }
+        self.look_at_all();
+    }
+
+    pub(super) fn silence(&mut self, machine: usize) {
+        for way in self.connections.values_mut().flatten() {
+            if way.from == machine || way.to == machine {
+                way.stalled_until = FOR_EVER;
+            }
+        }
+    }
+
+    // Dialling.
+
+    pub(super) fn dial(&mut self, from: usize, to: &Address) -> u64 {
+        let number = self.number();
+        let to =
+            (to.port == super::PEER_PORT).then(|| to.host.strip_prefix("machine-")?.parse().ok()).flatten();
+        self.dials.insert(number, Dial { from, to, result: None, waker: None });
+        if self.random.chance(self.faults.unheard_ppm) {
+            self.broken.unheard += 1;
+            return number;
+        }
+        let due = self.now + self.random.within(LATENCY);
+        self.at(due, Event::Connect(number));
+        number
+    }
+
+    fn connect(&mut self, number: u64) {
+        let Some(&Dial { from, to, .. }) = self.dials.get(&number) else { return };
+        if let Some(to) = to
+            && (self.is_blocked(from, to) || self.is_blocked(to, from) || self.closed_ports.contains(&to))
+        {
+            self.broken.unheard += 1;
+            return self.at(self.now + DIAL_AGAIN, Event::Connect(number));
+        }
+        let doors: Vec<u64> = self
+            .doors
+            .iter()
+            .filter(|(_, door)| Some(door.machine) == to)
+            .map(|(number, _)| *number)
+            .collect();
+        let refused = self.random.chance(self.faults.refused_ppm);
+        self.broken.refused += u64::from(refused);
+        let result = match to {
+            Some(to) if !refused && !doors.is_empty() => {
+                let older = self.connections.values().flatten();
+                let overtakes = older.filter(|way| way.from == from && way.to == to).any(SimPipe::is_busy);
+                self.broken.overtaken += u64::from(overtakes);
+                self.connections.insert(number, [SimPipe::new(from, to), SimPipe::new(to, from)]);
+                let door = doors[self.random.index(doors.len())];
+                let door = self.doors.get_mut(&door).expect("it was just there");
+                door.came.push_back(number);
+                door.waker.take().into_iter().for_each(Waker::wake);
+                Ok(number)
+            }
+            _ => Err(LinkError::Unreachable("connection refused".to_owned())),
+        };
+        let dial = self.dials.get_mut(&number).expect("it was just there");
+        dial.result = Some(result);
+        dial.waker.take().into_iter().for_each(Waker::wake);
+    }
+
+    pub(super) fn poll_dial(&mut self, number: u64, cx: &Context<'_>) -> Poll<Result<u64, LinkError>> {
+        let dial = self.dials.get_mut(&number).expect("it ends with its result");
+        match dial.result.take() {
+            Some(result) => {
+                self.dials.remove(&number);
+                Poll::Ready(result)
+            }
+            None => {
+                dial.waker = Some(cx.waker().clone());
+                Poll::Pending
+            }
+        }
+    }
+
+    /// Whoever dialled does not wait any more.
+    pub(super) fn hang_up(&mut self, number: u64) {
+        if let Some(Dial { result: Some(Ok(connection)), .. }) = self.dials.remove(&number) {
+            self.leave(connection, 0);
+        }
+    }
+
+    // Accepting.
+
+    pub(super) fn open_door(&mut self, machine: usize) -> u64 {
+        let number = self.number();
+        self.doors.insert(number, SimListener { machine, came: VecDeque::new(), waker: None });
+        number
+    }
+
+    pub(super) fn shut_door(&mut self, number: u64) {
+        let door = self.doors.remove(&number);
+        door.into_iter().flat_map(|door| door.came).for_each(|connection| self.leave(connection, 1));
+    }
+
+    pub(super) fn poll_accept(&mut self, door: u64, cx: &Context<'_>) -> Poll<u64> {
+        let door = self.doors.get_mut(&door).expect("it is open as long as somebody waits at it");
+        match door.came.pop_front() {
+            Some(connection) => Poll::Ready(connection),
+            None => {
+                door.waker = Some(cx.waker().clone());
+                Poll::Pending
+            }
+        }
+    }
+
+    // A connection, seen from the side that dialled (0) or was dialled (1).
+
+    pub(super) fn peer(&self, connection: u64, side: usize) -> usize {
+        self.connections[&connection][side].to
+    }
+
+    /// Takes a frame out of `frame` and sends it, once there is room.
+    pub(super) fn poll_send(
+        &mut self,
+        (connection, side): (u64, usize),
+        frame: &mut Vec<u8>,
+        cx: &Context<'_>,
+    ) -> Poll<Result<(), LinkError>> {
+        let way = &mut self.connections.get_mut(&connection).expect("one end is open")[side];
+        match way.takes(frame.len()) {
+            SendOutcome::Never => return Poll::Ready(Err(LinkError::Ended)),
+            SendOutcome::Later => {
+                way.wait(cx);
+                return Poll::Pending;
+            }
+            SendOutcome::Yes => {}
+        }
+        let is_slow = self.random.chance(self.faults.slow_ppm);
+        self.broken.slow += u64::from(is_slow);
+        let takes = self.random.within(if is_slow { SLOW } else { LATENCY });
+        let due = way.last_due().max(self.now + takes);
+        way.send(due, std::mem::take(frame));
+        if self.random.chance(self.faults.stalled_ppm) && way.stalled_until < self.now {
+            self.broken.stalled += 1;
+            way.stalled_until = self.now + self.random.within(STALL);
+            let until = way.stalled_until;
+            self.at(until, Event::Look(connection, side));
+        }
+        self.at(due, Event::Look(connection, side));
+        if self.random.chance(self.faults.cut_ppm) {
+            self.cut(connection);
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Breaks a connection: what was under way is lost from some frame on, and each end hears of it or does not.
+    fn cut(&mut self, connection: u64) {
+        self.broken.cut += 1;
+        for side in [0, 1] {
+            let way = &mut self.connections.get_mut(&connection).expect("it is open")[side];
+            let kept = self.random.index(way.under_way() + 1);
+            self.broken.lost += way.lose(kept);
+            if self.random.coin() {
+                way.stalled_until = FOR_EVER;
+                continue;
+            }
+            let due = way.last_due().max(self.now + self.random.within(LATENCY));
+            way.end(due);
+            self.at(due, Event::Look(connection, side));
+        }
+    }
+
+    pub(super) fn poll_receive(
+        &mut self,
+        (connection, side): (u64, usize),
+        bytes_max: usize,
+        cx: &Context<'_>,
+    ) -> Poll<Result<Vec<u8>, LinkError>> {
+        let way = &mut self.connections.get_mut(&connection).expect("one end is open")[1 - side];
+        match way.receive(bytes_max) {
+            Some(Ok(frame)) => Poll::Ready(Ok(frame)),
+            Some(Err(ReceiveOutcome::End)) => Poll::Ready(Err(LinkError::Ended)),
+            Some(Err(ReceiveOutcome::TooLong(bytes))) => Poll::Ready(Err(LinkError::TooLong(bytes as u32))),
+            None => {
+                way.wait(cx);
+                Poll::Pending
+            }
+        }
+    }
+
+    /// Sends no more. What was sent arrives.
+    pub(super) fn end(&mut self, connection: u64, side: usize) {
+        let Some(ways) = self.connections.get_mut(&connection) else { return };
+        let due = ways[side].last_due().max(self.now + self.random.within(LATENCY));
+        ways[side].end(due);
+        self.at(due, Event::Look(connection, side));
+    }
+
+    /// One end goes away.
+    pub(super) fn leave(&mut self, connection: u64, side: usize) {
+        let Some(ways) = self.connections.get_mut(&connection) else { return };
+        // A kernel that has unread bytes when its socket is closed forgets what it had to send, too.
+        if ways[1 - side].leave_unheard() && self.random.coin() {
+            let kept = self.random.index(ways[side].under_way() + 1);
+            self.broken.lost += ways[side].lose(kept);
+        }
+        self.end(connection, side);
+        if self.connections[&connection].iter().all(SimPipe::is_unheard) {
+            self.connections.remove(&connection);
+        }
+    }
+}

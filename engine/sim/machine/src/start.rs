@@ -1,0 +1,89 @@
+//! Starts the storage of a node without the node: by the calls that a broker makes, one core after the other.
+
+use base::io::Disk;
+use base::{CoreId, Now, Offset, PartitionKey};
+use storage::partition::HostedPartition;
+use storage::shard::{RecoveryError, RecoveryReport, Shard};
+
+use crate::disk::SimDisk;
+
+/// What a start found.
+pub struct Recovered<D: Disk = SimDisk> {
+    /// By core, from 0: [`Shard::open`] each.
+    pub cores: Vec<Shard<D>>,
+    /// What happened on all of them.
+    pub report: RecoveryReport,
+}
+
+impl<D: Disk> Recovered<D> {
+    /// Where a partition ends; `None` if no core hosts it.
+    #[must_use]
+    pub fn end_of(&self, key: PartitionKey) -> Option<Offset> {
+        self.cores.iter().find_map(|shard| shard.bounds(key).ok()).map(|bounds| bounds.high_watermark)
+    }
+}
+
+/// Recovers so many cores, which share the memory of one disk. A partition of a core that is not there goes to another.
+///
+/// # Errors
+/// See [`RecoveryError`].
+pub async fn recover<D: Disk>(
+    disk: &D,
+    hosted: &[HostedPartition],
+    cores: u16,
+    now: Now,
+) -> Result<Recovered<D>, RecoveryError> {
+    recover_each(&vec![disk.clone(); usize::from(cores)], hosted, now).await
+}
+
+/// The same with memory of its own for each core.
+///
+/// # Errors
+/// See [`RecoveryError`].
+pub async fn recover_each<D: Disk>(
+    disks: &[D],
+    hosted: &[HostedPartition],
+    now: Now,
+) -> Result<Recovered<D>, RecoveryError> {
+    let cores = disks.len() as u16;
+    let on_core = |p: &HostedPartition| HostedPartition { core: CoreId(p.core.0 % cores), ..p.clone() };
+    let hosted: Vec<HostedPartition> = hosted.iter().map(on_core).collect();
+    // Nobody wrote down whether a partition that no checkpoint names was moved.
+    let (journals, moved) = storage::shard::prepare_recovery(
+        &disks[0],
+        &hosted,
+        &storage::shard::StrayFilter::default(),
+        cores,
+        |_| false,
+        |_| false,
+        storage::shard::LossPolicy::Refuse,
+        now,
+    )
+    .await?;
+    let mut recovered = Recovered { cores: Vec::new(), report: RecoveryReport::default() };
+    for (journal, disk) in journals.into_iter().zip(disks) {
+        let (shard, report) = storage::shard::recover(disk, hosted.iter().cloned(), journal, now).await?;
+        recovered.cores.push(shard);
+        add(&mut recovered.report, report);
+    }
+    // What was done together is told once.
+    recovered.report = moved.unwrap_or(recovered.report);
+    Ok(recovered)
+}
+
+fn add(sum: &mut RecoveryReport, report: RecoveryReport) {
+    sum.journals += report.journals;
+    sum.frames += report.frames;
+    sum.batches += report.batches;
+    sum.bytes += report.bytes;
+    sum.states += report.states;
+    sum.extents += report.extents;
+    sum.extents_read += report.extents_read;
+    sum.extents_torn += report.extents_torn;
+    sum.frames_corrupt += report.frames_corrupt;
+    sum.journals_set_aside += report.journals_set_aside;
+    sum.partitions_quarantined.extend(report.partitions_quarantined);
+    sum.torn |= report.torn;
+    sum.frames_unflushed += report.frames_unflushed;
+    sum.unreadable_skipped += report.unreadable_skipped;
+}

@@ -1,0 +1,117 @@
+//! ElectLeaders (43): triggers preferred or unclean leader elections.
+//!
+//! A preferred election moves leadership to the preferred replica if it is in the ISR. An unclean election chooses an
+//! out-of-sync replica when no in-sync replica is available, and loses the records that this replica lacks. Elections
+//! after a broker fails or returns are automatic and do not need this API.
+
+use std::borrow::Cow;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use base::CoreId;
+use base::io::Runtime;
+use cluster::controller;
+use cluster::controller::{ControllerContext, elect_preferred};
+use metadata::{Operation, Topic};
+use wire::ErrorCode;
+use wire::elect_leaders::{PartitionResult, Request, Response, TopicResult};
+
+use crate::node::core::Core;
+use crate::node::errors;
+use crate::node::errors::{ApiError, error_fields};
+use crate::node::quorum::error::ControlError;
+use crate::node::quorum::requested_change::ChangeTimeout;
+use crate::node::requests::common::call::{ApiCall, RequestError};
+
+const PREFERRED: i8 = 0;
+const UNCLEAN: i8 = 1;
+
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
+    let request: Request<'_> = call.decode()?;
+    RequestError::check_item_counts(request.topic_partitions.iter().flatten().map(|t| t.partitions.len()))?;
+    if let Err(code) = call.permit().cluster(Operation::Alter) {
+        // Version 0 has no top-level error code, so each partition carries the error too.
+        let denied = |&partition_id| PartitionResult { partition_id, error_code: code, error_message: None };
+        let results = request.topic_partitions.iter().flatten().map(|requested| TopicResult {
+            topic: Cow::Borrowed(requested.topic),
+            partition_result: requested.partitions.iter().map(denied).collect(),
+        });
+        call.respond(&Response {
+            error_code: code,
+            replica_election_results: results.collect(),
+            ..Response::default()
+        });
+        return Ok(());
+    }
+    let catalog = call.core.catalog();
+    let mut response = Response::default();
+    if ![PREFERRED, UNCLEAN].contains(&request.election_type) {
+        response.error_code = ErrorCode::InvalidRequest;
+        call.respond(&response);
+        return Ok(());
+    }
+    let is_for_all = request.topic_partitions.is_none();
+    let topics: Vec<(Arc<str>, Vec<i32>)> = match request.topic_partitions {
+        Some(topics) => topics.into_iter().map(|t| (t.topic.into(), t.partitions)).collect(),
+        None => {
+            let all = |t: &Topic| t.keyed().map(|(key, _)| key.index).collect();
+            catalog.image().topics().map(|topic| (topic.name.as_str().into(), all(topic))).collect()
+        }
+    };
+    let expand = |(topic, indexes): &(Arc<str>, Vec<i32>)| {
+        indexes.iter().map(|index| (topic.clone(), *index)).collect::<Vec<_>>()
+    };
+    let requested: Vec<(Arc<str>, i32)> = topics.iter().flat_map(expand).collect();
+    let count = requested.len();
+    let timeout = ChangeTimeout::from_millis(request.timeout_ms);
+    let decided = match request.election_type {
+        UNCLEAN => {
+            let run = move |core: Rc<Core<R>>| async move {
+                let elect =
+                    |deadline| core.controller().clone().elect_unclean_on_request(requested, deadline);
+                core.quorum().run_within(timeout, elect).await
+            };
+            call.core.call(CoreId(0), run).await
+        }
+        _ => elect(&call, requested, timeout).await,
+    };
+    let outcomes: Vec<Result<(), ApiError>> = match decided {
+        Ok(replies) => {
+            replies.into_iter().map(|r| r.map_err(|e| (errors::from_rejection(&e), e.message))).collect()
+        }
+        Err(error) => vec![Err(errors::from_control_error(&error)); count],
+    };
+    let elected = topics.iter().flat_map(expand).zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+    call.audit_change("elected leaders", elected.map(|((topic, index), _)| format!("{topic}-{index}")));
+    let mut outcomes = outcomes.into_iter();
+    let results = topics.iter().map(|(topic, indexes)| {
+        let partitions = indexes.iter().zip(&mut outcomes).map(|(index, outcome)| {
+            let (error_code, error_message) = error_fields(outcome);
+            PartitionResult { partition_id: *index, error_code, error_message }
+        });
+        // A request for all partitions omits those that need no election, but still lists their topics.
+        let is_included =
+            |result: &PartitionResult<'_>| !is_for_all || result.error_code != ErrorCode::ElectionNotNeeded;
+        TopicResult {
+            topic: Cow::Borrowed(topic),
+            partition_result: partitions.filter(is_included).collect(),
+        }
+    });
+    response.replica_election_results = results.collect();
+    call.respond(&response);
+    Ok(())
+}
+
+async fn elect<R: Runtime>(
+    call: &ApiCall<'_, R>,
+    requested: Vec<(Arc<str>, i32)>,
+    timeout: ChangeTimeout,
+) -> Result<Vec<Result<(), controller::ControllerError>>, ControlError> {
+    let cores = call.core.node.cores;
+    let change = call.core.metadata.change_metadata_within(timeout, move |catalog| {
+        let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
+        let decision = elect_preferred(context, &requested);
+        (decision.records, decision.replies)
+    });
+    change.await
+}

@@ -1,0 +1,26 @@
+//! Restricts clients that are unauthenticated, or whose SASL session has expired, to the APIs needed to authenticate.
+//! The check runs before the body is decoded, so these clients cannot reach any other decoder.
+
+use base::Instant;
+use base::io::Runtime;
+use wire::ApiKey;
+
+use super::call::{ConnectionState, RequestError};
+
+/// Checks that the API is allowed in the connection's current SASL state.
+pub(crate) fn check<R: Runtime>(
+    session: &ConnectionState<R>,
+    key: ApiKey,
+    now: Instant,
+) -> Result<(), RequestError> {
+    let Some(login) = &session.login else { return Ok(()) };
+    let is_expired = session.caller.until.is_some_and(|until| until <= now);
+    let is_allowed = match key {
+        ApiKey::SaslAuthenticate => login.is_under_way() || login.mechanism().is_some(),
+        ApiKey::SaslHandshake => !login.is_under_way(),
+        // During a SASL exchange, the handler sends an error and closes the connection.
+        ApiKey::ApiVersions => login.is_under_way() || !is_expired,
+        _ => login.mechanism().is_some() && !login.is_under_way() && !is_expired,
+    };
+    if is_allowed { Ok(()) } else { Err(RequestError::Unauthenticated) }
+}

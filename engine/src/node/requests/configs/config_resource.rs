@@ -1,0 +1,115 @@
+//! Shared by the config APIs: resolving and authorizing a resource, and applying changes to its settings.
+
+use std::rc::Rc;
+
+use base::NodeId;
+use base::io::Runtime;
+use cluster::controller::{AlterConfigs, AlterTarget, Alteration, ControllerContext, alter_configs};
+use metadata::Operation;
+use wire::ErrorCode;
+use wire::describe_configs::{
+    RESOURCE_BROKER, RESOURCE_BROKER_LOGGER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC,
+};
+
+use crate::node::core::Core;
+use crate::node::errors;
+use crate::node::errors::ApiError;
+use crate::node::process::Node;
+use crate::node::quorum::requested_change::ChangeTimeout;
+use crate::node::requests::common::permit::Permit;
+
+/// Resolves the resource whose settings are to be altered.
+pub(crate) fn resolve_target(resource_type: i8, name: &str, node: &Node) -> Result<AlterTarget, ApiError> {
+    match resource_type {
+        RESOURCE_TOPIC => Ok(AlterTarget::Topic(name.to_owned())),
+        RESOURCE_BROKER if name.is_empty() => Ok(AlterTarget::AllBrokers),
+        RESOURCE_BROKER => check_broker(name, node).map(AlterTarget::Broker),
+        RESOURCE_GROUP => Ok(AlterTarget::Group(name.to_owned())),
+        RESOURCE_CLIENT_METRICS => Ok(AlterTarget::ClientMetrics(name.to_owned())),
+        RESOURCE_BROKER_LOGGER => {
+            check_broker(name, node)?;
+            Err((ErrorCode::InvalidConfig, "broker log levels cannot be changed at runtime".to_owned()))
+        }
+        other => Err(unsupported(other)),
+    }
+}
+
+/// Checks that the client may perform `operation` on the settings of a resource.
+pub(crate) fn authorize(
+    permit: &Permit,
+    operation: Operation,
+    resource_type: i8,
+    name: &str,
+) -> Result<(), ApiError> {
+    let authorized = match resource_type {
+        RESOURCE_TOPIC => permit.topic(operation, name),
+        RESOURCE_GROUP => permit.group(operation, name),
+        _ => permit.cluster(operation),
+    };
+    authorized.map_err(errors::authorization_failure)
+}
+
+/// Parses a broker ID and checks that it refers to this broker.
+pub(crate) fn check_broker(name: &str, node: &Node) -> Result<NodeId, ApiError> {
+    let message = match name.parse::<i32>() {
+        Ok(id) if node.has_node_id(id) => return Ok(node.id),
+        Ok(id) => format!("Unexpected broker id, expected {}, but received {id}", node.id.0),
+        Err(_) => format!("Node id must be an integer, but it is: {name:.32}"),
+    };
+    Err((ErrorCode::InvalidRequest, message))
+}
+
+pub(crate) fn unsupported(resource_type: i8) -> ApiError {
+    (ErrorCode::InvalidRequest, format!("unsupported config resource type {resource_type}"))
+}
+
+/// Rejects a cordon of an unknown path. The metadata does not have all of this broker's paths, so the controller cannot.
+fn check_cordon<R: Runtime>(
+    core: &Core<R>,
+    target: &AlterTarget,
+    alteration: &Alteration,
+) -> Result<(), ApiError> {
+    let Some(paths) = alteration.cordoned_paths() else { return Ok(()) };
+    let catalog = core.catalog();
+    let image = catalog.image();
+    let others = match target {
+        AlterTarget::Broker(_) => Vec::new(),
+        AlterTarget::AllBrokers => image.brokers().flat_map(|(node, _)| image.directories(node)).collect(),
+        _ => return Ok(()),
+    };
+    let cordon = core.node.log_dirs.cordon(&core.node.settings);
+    cordon.check(paths, &others).map_err(|message| (ErrorCode::InvalidRequest, message))
+}
+
+/// Applies the alterations, or only validates them if `validate_only` is set. Returns one result per input. Inputs
+/// that are already errors are passed through.
+pub(crate) async fn alter<R: Runtime>(
+    core: &Rc<Core<R>>,
+    requested: Vec<Result<(AlterTarget, Alteration), ApiError>>,
+    validate_only: bool,
+) -> Vec<Result<(), ApiError>> {
+    let check =
+        |(target, alteration)| check_cordon(core, &target, &alteration).map(|()| (target, alteration));
+    let requested: Vec<_> = requested.into_iter().map(|item| item.and_then(check)).collect();
+    let valid: Vec<AlterConfigs> = requested
+        .iter()
+        .filter_map(|a| a.as_ref().ok())
+        .map(|(target, alteration)| AlterConfigs { target: target.clone(), alteration: alteration.clone() })
+        .collect();
+    let (cores, count) = (core.node.cores, valid.len());
+    let change = core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
+        let context = ControllerContext { image: catalog.image(), settings: catalog.broker(), cores };
+        let decision = alter_configs(context, &valid, validate_only);
+        (decision.records, decision.replies)
+    });
+    let decided: Vec<Result<(), ApiError>> = match change.await {
+        Ok(replies) => {
+            replies.into_iter().map(|r| r.map_err(|e| (errors::from_rejection(&e), e.message))).collect()
+        }
+        Err(error) => vec![Err(errors::from_control_error(&error)); count],
+    };
+    let mut decided = decided.into_iter();
+    let outcome =
+        |a: Result<_, ApiError>| a.and_then(|_| decided.next().expect("one result per valid alteration"));
+    requested.into_iter().map(outcome).collect()
+}

@@ -1,0 +1,117 @@
+//! FindCoordinator (10): returns the leader of the internal topic partition that stores a group or transactional ID.
+
+use std::borrow::Cow;
+
+use base::io::Runtime;
+use metadata::Operation;
+use wire::ErrorCode;
+use wire::find_coordinator::{Coordinator, KEY_GROUP, KEY_SHARE, KEY_TRANSACTION, Request, Response};
+
+use super::group;
+use crate::node::catalog::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::node::limits::ITEMS_PER_REQUEST_MAX;
+use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
+use crate::node::requests::common::internal_topics;
+use crate::node::requests::common::permit::Permit;
+use crate::node::transactions::run::partition_of_transaction;
+
+/// The node ID and port in an error result.
+const NO_NODE: i32 = -1;
+
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
+    let version = call.version();
+    let request: Request<'_> = call.decode()?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.coordinator_keys.len())?;
+    let keys = if version >= 4 { &request.coordinator_keys[..] } else { std::slice::from_ref(&request.key) };
+    let (permit, mut pacer) = (call.permit(), RequestPacer::begin(call.core));
+    let (mut coordinators, mut topic_created) = (Vec::with_capacity(keys.len()), None);
+    for key in keys {
+        // Only an authorized client may cause the internal topic to be created.
+        let found = match (authorize(&permit, request.key_type, key), topic_created) {
+            (Err(error), _) => Err(error),
+            (Ok(_), Some(result)) => result,
+            (Ok(topic), None) => *topic_created.insert(ensure_topic(&call, topic).await),
+        };
+        coordinators.push(coordinator(&call, request.key_type, key, found));
+        pacer.step().await;
+    }
+    let response = if version >= 4 {
+        Response { coordinators, ..Response::default() }
+    } else {
+        let result = coordinators.remove(0);
+        Response {
+            error_code: result.error_code,
+            error_message: result.error_message,
+            node_id: result.node_id,
+            host: result.host,
+            port: result.port,
+            ..Response::default()
+        }
+    };
+    call.respond(&response);
+    Ok(())
+}
+
+/// Authorizes the lookup of a key, and returns the internal topic that stores it.
+fn authorize(permit: &Permit, key_type: i8, key: &str) -> Result<&'static str, (ErrorCode, &'static str)> {
+    let authorized = match key_type {
+        KEY_GROUP => permit.group(Operation::Describe, key).map(|()| OFFSETS_TOPIC),
+        KEY_TRANSACTION => permit.transactional_id(Operation::Describe, key).map(|()| TRANSACTIONS_TOPIC),
+        KEY_SHARE => {
+            return Err((
+                ErrorCode::InvalidRequest,
+                "there is no share coordinator; the group coordinator stores share state",
+            ));
+        }
+        _ => return Err((ErrorCode::InvalidRequest, "unknown coordinator type")),
+    };
+    authorized.map_err(|code| (code, "not authorized to describe the coordinator key"))
+}
+
+/// Creates the coordinator's internal topic if it does not exist.
+async fn ensure_topic<R: Runtime>(
+    call: &ApiCall<'_, R>,
+    topic: &str,
+) -> Result<(), (ErrorCode, &'static str)> {
+    let created = internal_topics::create_if_missing(call.core, topic).await;
+    created.map_err(|code| (code, "failed to create the coordinator's internal topic"))
+}
+
+fn coordinator<R: Runtime>(
+    call: &ApiCall<'_, R>,
+    key_type: i8,
+    key: &str,
+    found: Result<(), (ErrorCode, &'static str)>,
+) -> Coordinator<'static> {
+    let failed = |error_code, message: &'static str| Coordinator {
+        key: Cow::Owned(key.to_owned()),
+        node_id: NO_NODE,
+        port: NO_NODE,
+        error_code,
+        error_message: Some(Cow::Borrowed(message)),
+        ..Coordinator::default()
+    };
+    if let Err((code, message)) = found {
+        return failed(code, message);
+    }
+    let catalog = call.core.catalog();
+    let found = match key_type {
+        KEY_TRANSACTION => partition_of_transaction(&catalog, key),
+        _ => group::partition_of_group(&catalog, key),
+    };
+    let Ok((_, partition)) = found else {
+        return failed(ErrorCode::CoordinatorNotAvailable, "the coordinator's internal topic does not exist");
+    };
+    let view = call.view();
+    let nodes = view.nodes(catalog.image());
+    match nodes.into_iter().find(|node| node.id == view.leader(partition)) {
+        Some(node) => Coordinator {
+            key: Cow::Owned(key.to_owned()),
+            node_id: node.id,
+            host: Cow::Owned(node.host),
+            port: i32::from(node.port),
+            ..Coordinator::default()
+        },
+        None => failed(ErrorCode::CoordinatorNotAvailable, "the coordinator broker is unavailable"),
+    }
+}

@@ -1,0 +1,55 @@
+//! SyncGroup (14).
+
+use std::borrow::Cow;
+
+use base::io::Runtime;
+use bytes::Bytes;
+use coordinator::group::{GroupRequest, GroupResponse, MemberRef, SyncGroupRequest};
+use metadata::Operation;
+use wire::sync_group::{Request, Response};
+
+use super::group;
+use crate::node::errors;
+use crate::node::limits::ITEMS_PER_REQUEST_MAX;
+use crate::node::requests::common::call::{ApiCall, RequestError};
+
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
+    let request: Request<'_> = call.decode()?;
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, request.assignments.len())?;
+    let command = SyncGroupRequest {
+        who: MemberRef {
+            group: request.group_id.to_owned(),
+            generation: request.generation_id,
+            member: request.member_id.to_owned(),
+            instance: request.group_instance_id.map(str::to_owned),
+        },
+        protocol_type: request.protocol_type.map(str::to_owned),
+        protocol: request.protocol_name.map(str::to_owned),
+        assignments: request
+            .assignments
+            .iter()
+            .map(|a| (a.member_id.to_owned(), Bytes::copy_from_slice(a.assignment)))
+            .collect(),
+    };
+    let authorized = call.permit().group(Operation::Read, request.group_id);
+    let outcome = match authorized {
+        Ok(()) => group::call_coordinator(call.core, request.group_id, GroupRequest::Sync(command)).await,
+        Err(code) => Err(code),
+    };
+    let synced = match outcome {
+        Ok(GroupResponse::Sync(result)) => result.map_err(errors::from_group_error),
+        Ok(other) => unreachable!("unexpected coordinator response to SyncGroup: {other:?}"),
+        Err(code) => Err(code),
+    };
+    let response = match synced {
+        Ok(synced) => Response {
+            protocol_type: Some(Cow::Owned(synced.protocol_type)),
+            protocol_name: Some(Cow::Owned(synced.protocol)),
+            assignment: Cow::Owned(synced.assignment.to_vec()),
+            ..Response::default()
+        },
+        Err(error_code) => Response { error_code, ..Response::default() },
+    };
+    call.respond(&response);
+    Ok(())
+}

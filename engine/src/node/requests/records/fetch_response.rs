@@ -1,0 +1,266 @@
+//! Encodes Fetch responses: full responses, and incremental responses within a fetch session.
+
+use std::borrow::Cow;
+
+use base::Instant;
+use base::io::Runtime;
+use metadata::security::Quota;
+use storage::log::index::AbortedTxn;
+use storage::shard::Isolation;
+use uuid::Uuid;
+use wire::fetch::{
+    AbortedTransaction, EpochEndOffset, PartitionData, Request, ResponseEnd, ResponseStart, ResponseWriter,
+};
+use wire::{ApiKey, ErrorCode, LeaderIdAndEpoch, NodeEndpoint, Records, ResponseHeader, Writer};
+
+use super::fetch_session;
+use crate::fetch::{Session, SessionError, TopicRef};
+use crate::node::connection::leases::ResponseLeases;
+use crate::node::connection::reply::Reply;
+use crate::node::errors;
+use crate::node::fetch::plan::{FetchScratch, FetchSessionMode};
+use crate::node::fetch::target::FetchTarget;
+use crate::node::measure::stages::{ResponseTiming, Stage};
+use crate::node::requests::common::call::ApiCall;
+use crate::node::view::NodeAddress;
+
+/// Queues the response with the records that were read, and records the latency of `read_stage`.
+pub(crate) fn respond<R: Runtime>(
+    call: &mut ApiCall<'_, R>,
+    request: &Request<'_>,
+    mode: FetchSessionMode,
+    mut scratch: FetchScratch<R>,
+    leases: ResponseLeases,
+    (read_stage, read_started): (Stage, Instant),
+) {
+    let (arrived, since) = (call.out.arrived(), call.core.monotonic());
+    let core = call.core;
+    core.clocks.record(read_stage, read_started, since);
+    let version = call.version();
+    let session_result = match mode {
+        FetchSessionMode::Sessionless => Ok(0),
+        FetchSessionMode::NewSession => {
+            Ok(fetch_session::open(core, since, version, request, &scratch.targets))
+        }
+        FetchSessionMode::Incremental { id, epoch } => {
+            fetch_session::mark_changed(core, id, epoch, &mut scratch.targets).map(|()| id)
+        }
+    };
+    let session_id = match session_result {
+        Ok(id) => id,
+        Err(error) => return respond_session_error(call, scratch, &error),
+    };
+    translate_leader_ids(call, version, &mut scratch.targets);
+    let FetchScratch { targets, pieces, .. } = &scratch;
+    let format = ResponseFormat { version };
+    let end = ResponseEnd { node_endpoints: leader_endpoints(call, version, targets) };
+    let mut writer: Writer = call.out.buffers().writer();
+    let frame = writer.begin_frame();
+    ResponseHeader { correlation_id: call.header.correlation_id }.encode(ApiKey::Fetch, version, &mut writer);
+    let bytes: usize = targets.iter().map(|target| target.bytes).sum();
+    call.session.throttle.charge_and_throttle(core, Quota::Fetch, bytes as f64);
+    let throttle_time_ms = call.session.throttle.throttle_time_ms(core);
+    let start = ResponseStart { session_id, throttle_time_ms, ..ResponseStart::default() };
+    match mode {
+        FetchSessionMode::Incremental { id, epoch } => {
+            let mut sessions = core.fetch_sessions.borrow_mut();
+            let session = sessions.answering(id, epoch).expect("the session was looked up above");
+            encode_incremental(session, targets, format, &start, &end, &mut writer);
+        }
+        FetchSessionMode::Sessionless | FetchSessionMode::NewSession => {
+            encode_full(request, targets, format, &start, &end, &mut writer)
+        }
+    }
+    writer.end_frame(frame);
+    let reply = if writer.splices().is_empty() {
+        Reply::new(writer)
+    } else {
+        core.counters.fetch_bytes.add(bytes as u64);
+        // Splices were written in the order of the partitions that have records.
+        let mut filled = targets.iter().filter(|t| t.bytes > 0);
+        Reply::with_records(call.out.buffers(), writer, leases, |_| {
+            let target = filled.next().expect("one partition per splice");
+            core.context.traffic.add_fetched(target.key.topic, target.bytes as u64);
+            pieces[target.pieces.clone()].iter()
+        })
+    };
+    let timed = ResponseTiming { last: Stage::FetchSend, total: Stage::FetchTotal, arrived, since };
+    call.out.reply(reply.timed(timed));
+    recycle_scratch(call, scratch);
+}
+
+/// The parameters for encoding a response.
+#[derive(Clone, Copy)]
+struct ResponseFormat {
+    version: i16,
+}
+
+/// Returns whether this version supports leader hints (KIP-951).
+fn supports_leader_hints(version: i16) -> bool {
+    version >= 16
+}
+
+/// Translates leader hints that point to this broker into the node IDs used on the client's listener. On the
+/// core-direct listener, each core has its own ID.
+fn translate_leader_ids<R: Runtime>(call: &ApiCall<'_, R>, version: i16, targets: &mut [FetchTarget]) {
+    if supports_leader_hints(version) {
+        let (view, broker_id) = (call.view(), call.core.node.id.0);
+        let is_local = |t: &&mut FetchTarget| t.needs_leader_hint() && t.leader.leader_id == broker_id;
+        targets.iter_mut().filter(is_local).for_each(|t| t.leader.leader_id = view.core(t.core));
+    }
+}
+
+/// Returns the endpoints of the leaders that appear in leader hints.
+fn leader_endpoints<R: Runtime>(
+    call: &ApiCall<'_, R>,
+    version: i16,
+    targets: &[FetchTarget],
+) -> Vec<NodeEndpoint<'static>> {
+    if !supports_leader_hints(version) || !targets.iter().any(FetchTarget::needs_leader_hint) {
+        return Vec::new();
+    }
+    let catalog = call.core.catalog();
+    let nodes = call.view().nodes(catalog.image());
+    let is_hinted = |id| targets.iter().any(|t| t.needs_leader_hint() && t.leader.leader_id == id);
+    nodes.into_iter().filter(|b| is_hinted(b.id)).map(endpoint).collect()
+}
+
+pub(crate) fn endpoint(node: NodeAddress) -> NodeEndpoint<'static> {
+    NodeEndpoint {
+        node_id: node.id,
+        host: Cow::Owned(node.host),
+        port: node.port.into(),
+        rack: node.rack.map(Cow::Owned),
+    }
+}
+
+/// Responds with a fetch session error.
+pub(crate) fn respond_session_error<R: Runtime>(
+    call: &mut ApiCall<'_, R>,
+    scratch: FetchScratch<R>,
+    error: &SessionError,
+) {
+    respond_empty(call, scratch, errors::from_session_error(error));
+}
+
+/// Queues a response with no partitions and no session ID.
+pub(crate) fn respond_empty<R: Runtime>(
+    call: &mut ApiCall<'_, R>,
+    scratch: FetchScratch<R>,
+    error_code: wire::ErrorCode,
+) {
+    let (version, arrived, since) = (call.version(), call.out.arrived(), call.core.monotonic());
+    let mut writer: Writer = call.out.buffers().writer();
+    let frame = writer.begin_frame();
+    ResponseHeader { correlation_id: call.header.correlation_id }.encode(ApiKey::Fetch, version, &mut writer);
+    let start = ResponseStart {
+        error_code,
+        throttle_time_ms: call.session.throttle.throttle_time_ms(call.core),
+        ..ResponseStart::default()
+    };
+    ResponseWriter::new(version, &start, 0, &mut writer).finish(&ResponseEnd::default());
+    writer.end_frame(frame);
+    let timed = ResponseTiming { last: Stage::FetchSend, total: Stage::FetchTotal, arrived, since };
+    call.out.reply(Reply::new(writer).timed(timed));
+    recycle_scratch(call, scratch);
+}
+
+/// Returns the scratch buffers to the connection for its next fetch.
+fn recycle_scratch<R: Runtime>(call: &mut ApiCall<'_, R>, mut scratch: FetchScratch<R>) {
+    scratch.clear();
+    call.session.fetch = scratch;
+}
+
+/// Encodes a full response, which lists each requested partition once.
+fn encode_full(
+    request: &Request<'_>,
+    targets: &[FetchTarget],
+    format: ResponseFormat,
+    start: &ResponseStart,
+    end: &ResponseEnd<'_>,
+    writer: &mut Writer,
+) {
+    // A request that closed its session by forgetting the last partition has no partitions to return.
+    let topic_count = if targets.is_empty() { 0 } else { request.topics.len() };
+    let rows = || {
+        request.topics.iter().take(topic_count).scan(targets, |rest, topic| {
+            let (row, tail) = rest.split_at(topic.partitions.len());
+            *rest = tail;
+            Some((topic, row.iter().filter(|target| target.in_response)))
+        })
+    };
+    let rows = || rows().filter(|(_, row)| row.clone().next().is_some());
+    let mut body = ResponseWriter::new(format.version, start, rows().count(), writer);
+    for (topic, row) in rows() {
+        body.topic(topic.topic, topic.topic_id, row.clone().count());
+        row.for_each(|target| body.partition(&partition_data(target, format)));
+    }
+    body.finish(end);
+}
+
+/// Encodes an incremental response, which lists only changed partitions, in session order. Adjacent partitions of the
+/// same topic share one topic entry.
+fn encode_incremental(
+    session: &Session,
+    targets: &[FetchTarget],
+    format: ResponseFormat,
+    start: &ResponseStart,
+    end: &ResponseEnd<'_>,
+    writer: &mut Writer,
+) {
+    let included = || targets.iter().filter(|t| t.in_response);
+    let mut rows = 0;
+    let mut last = None;
+    for target in included() {
+        rows += usize::from(last != Some(target.topic));
+        last = Some(target.topic);
+    }
+    let mut body = ResponseWriter::new(format.version, start, rows, writer);
+    let mut rest = included().peekable();
+    while let Some(first) = rest.peek() {
+        let topic = first.topic;
+        let row = rest.clone().take_while(|t| t.topic == topic).count();
+        match session.topic(topic) {
+            TopicRef::Name(name) => body.topic(name, Uuid::nil(), row),
+            TopicRef::Id(id) => body.topic("", id.0, row),
+        }
+        rest.by_ref().take(row).for_each(|target| body.partition(&partition_data(target, format)));
+    }
+    body.finish(end);
+}
+
+fn partition_data(target: &FetchTarget, format: ResponseFormat) -> PartitionData<'static> {
+    let aborted =
+        |txn: &AbortedTxn| AbortedTransaction { producer_id: txn.producer, first_offset: txn.first.0 };
+    let is_committed = target.isolation == Isolation::ReadCommitted;
+    let aborted = is_committed.then(|| target.aborted.iter().map(aborted).collect());
+    let Some(bounds) = target.bounds.filter(|_| target.error.is_none()) else {
+        return PartitionData {
+            partition_index: target.key.index,
+            error_code: target.error.unwrap_or(ErrorCode::KafkaStorageError),
+            high_watermark: -1,
+            aborted_transactions: None,
+            current_leader: if supports_leader_hints(format.version) && target.needs_leader_hint() {
+                target.leader.clone()
+            } else {
+                LeaderIdAndEpoch::default()
+            },
+            ..PartitionData::default()
+        };
+    };
+    let diverging = target.diverging.map(|end| EpochEndOffset { epoch: end.epoch.0, end_offset: end.end.0 });
+    PartitionData {
+        partition_index: target.key.index,
+        high_watermark: bounds.high_watermark.0,
+        last_stable_offset: bounds.last_stable.0,
+        log_start_offset: bounds.log_start.0,
+        aborted_transactions: aborted,
+        preferred_read_replica: target
+            .preferred_replica
+            .filter(|_| diverging.is_none())
+            .map_or(-1, |node| node.0),
+        diverging_epoch: diverging.unwrap_or_default(),
+        records: if target.bytes > 0 { Records::Splice { bytes: target.bytes } } else { Records::default() },
+        ..PartitionData::default()
+    }
+}

@@ -1,0 +1,25 @@
+//! Produce, Fetch, offset lookups and DeleteRecords.
+//!
+//! | File | Responsibility |
+//! |---|---|
+//! | `produce`, `produce_check` | the produce path; batch validation and recompression |
+//! | `produce_remote` | appends on other cores; response timestamps and latency stages |
+//! | `produce_oversized` | the response to a Produce request that is too large to receive |
+//! | `fetch`, `fetch_resolve`, `fetch_response` | the fetch path; resolving its partitions; response encoding |
+//! | `fetch_session` | fetch sessions |
+//! | `fetch_reader` | rack-aware replica selection |
+//! | `affinity` | migrating a consumer's connection to the core that owns its partitions |
+
+pub(crate) mod affinity;
+pub(crate) mod delete_records;
+pub(crate) mod fetch;
+pub(crate) mod fetch_reader;
+pub(crate) mod fetch_resolve;
+pub(crate) mod fetch_response;
+pub(crate) mod fetch_session;
+pub(crate) mod list_offsets;
+pub(crate) mod offset_for_leader_epoch;
+pub(crate) mod produce;
+pub(crate) mod produce_check;
+pub(crate) mod produce_oversized;
+pub(crate) mod produce_remote;

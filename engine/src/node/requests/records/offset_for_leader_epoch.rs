@@ -1,0 +1,82 @@
+//! OffsetForLeaderEpoch (23): returns the end offset of a leader epoch, so that consumers can detect log truncation
+//! (KIP-320).
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use base::io::Runtime;
+use base::{CoreId, LeaderEpoch, PartitionKey};
+use metadata::{CLUSTER_NAME, Operation, ResourceType};
+use wire::offset_for_leader_epoch::{EpochEndOffset, Request, Response, TopicResult};
+
+use super::fetch_resolve::check_epoch;
+use crate::node::core::Core;
+use crate::node::errors;
+use crate::node::requests::common::call::{ApiCall, RequestError, RequestPacer};
+use crate::node::requests::common::partition_lookup;
+
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
+    let request: Request<'_> = call.decode()?;
+    RequestError::check_item_counts(request.topics.iter().map(|t| t.partitions.len()))?;
+    if request.replica_id >= 0 {
+        return Err(RequestError::FromReplica);
+    }
+    let core = call.core.clone();
+    let (catalog, permit) = (core.catalog(), call.permit());
+    let is_broker = permit.allows(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
+    let mut results = Vec::new();
+    // The lookups for each core, with the index of each one's result.
+    let mut per_core: BTreeMap<CoreId, Vec<(usize, PartitionKey, LeaderEpoch)>> = BTreeMap::new();
+    let mut pacer = RequestPacer::begin(call.core);
+    for topic in &request.topics {
+        let denied = if is_broker { None } else { permit.topic(Operation::Describe, topic.topic).err() };
+        for requested in &topic.partitions {
+            pacer.step().await;
+            let authorized = denied.map_or(Ok(()), Err);
+            let found = authorized.and_then(|()| {
+                partition_lookup::find_as_leader(&core, &catalog, topic.topic, requested.partition)
+            });
+            let found = found.and_then(|found| {
+                match check_epoch(requested.current_leader_epoch, found.1.leader_epoch.0) {
+                    Some(code) => Err(code),
+                    None => Ok(found),
+                }
+            });
+            let mut result = EpochEndOffset { partition: requested.partition, ..EpochEndOffset::default() };
+            match found {
+                Ok((key, state)) => per_core.entry(core.node.core_of(state)).or_default().push((
+                    results.len(),
+                    key,
+                    LeaderEpoch(requested.leader_epoch),
+                )),
+                Err(code) => result.error_code = code,
+            }
+            results.push(result);
+        }
+    }
+    for (owner, queries) in per_core {
+        let lookup = move |core: Rc<Core<R>>| async move {
+            let lookup = |(index, key, epoch)| (index, core.replicas.epoch_end(key, epoch));
+            queries.into_iter().map(lookup).collect::<Vec<_>>()
+        };
+        for (index, end) in core.call(owner, lookup).await {
+            match end {
+                Ok(Some(end)) => {
+                    results[index].leader_epoch = end.epoch.0;
+                    results[index].end_offset = end.end.0;
+                }
+                // The epoch is newer than the leader's. Its end offset is undefined, which is not an error.
+                Ok(None) => {}
+                Err(error) => results[index].error_code = errors::from_fetch_error(&error),
+            }
+        }
+    }
+    let mut results = results.into_iter();
+    let topics = request.topics.iter().map(|topic| TopicResult {
+        topic: Cow::Borrowed(topic.topic),
+        partitions: results.by_ref().take(topic.partitions.len()).collect(),
+    });
+    call.respond(&Response { topics: topics.collect(), ..Response::default() });
+    Ok(())
+}

@@ -1,0 +1,199 @@
+//! Forwards produced batches to the cores that own their partitions.
+//!
+//! The response is encoded immediately, with placeholders for the remote results. A partition result has a fixed
+//! layout, so each is overwritten in place when its core replies. The response is sent after the last reply.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use base::io::Runtime;
+use base::{CoreId, Instant, LeaderEpoch, Offset, PartitionKey, Verification};
+use bytes::Bytes;
+use smallvec::SmallVec;
+use storage::shard::{AppendError, Appended};
+use wire::{ErrorCode, Writer};
+
+use crate::node::connection::outbox::{Outbox, ResponseSlot};
+use crate::node::connection::piece::RecordBytes;
+use crate::node::connection::reply::Reply;
+use crate::node::core::Core;
+use crate::node::errors;
+use crate::node::mailbox::message::{CoreMessage, CrossCoreAppend};
+use crate::node::measure::counters::CloseReason;
+use crate::node::measure::stages::{ResponseTiming, Stage};
+use crate::node::purgatory::produce::{AckErrors, AppendSink, ProduceAppends, ProduceCompletion};
+
+/// The part number that represents all appends on the connection's own core.
+const LOCAL_PART: u32 = u32::MAX;
+
+/// A placeholder in the response for a result from another core.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RemotePart {
+    /// The byte position of the partition's result in the encoded response.
+    pub(crate) position: usize,
+    /// The log append time in milliseconds, or -1 if the topic uses `CreateTime`.
+    pub(crate) append_time: i64,
+}
+
+/// A partition, its batch and, if the batch is transactional, its verification.
+type RemoteBatch = (PartitionKey, Bytes, Option<Verification>);
+
+/// Batches of one request that belong to other cores.
+#[derive(Default)]
+pub(crate) struct RemoteAppends {
+    batches: SmallVec<[(CoreId, RemoteBatch); 4]>,
+    parts: SmallVec<[RemotePart; 4]>,
+}
+
+impl RemoteAppends {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.parts.is_empty()
+    }
+
+    /// Adds a batch, after waiting for mailbox capacity towards the owning core.
+    pub(crate) async fn add<R: Runtime>(
+        &mut self,
+        core: &Core<R>,
+        owner: CoreId,
+        batch: RemoteBatch,
+        part: RemotePart,
+    ) {
+        core.context.mailbox.until_space(owner).await;
+        self.batches.push((owner, batch));
+        self.parts.push(part);
+    }
+
+    /// Sends the batches to their cores. The response is sent when all local and remote appends have completed.
+    #[expect(clippy::too_many_arguments, reason = "takes over all remaining state of the request")]
+    pub(crate) fn send<R: Runtime>(
+        self,
+        core: &Core<R>,
+        out: &Rc<Outbox<RecordBytes<R>>>,
+        slot: Option<ResponseSlot>,
+        version: i16,
+        writer: Writer,
+        local_appends: &ProduceAppends,
+        has_errors: bool,
+    ) {
+        let parts = self.parts.len() as u32;
+        let pending = Rc::new(PendingProduce {
+            runtime: core.runtime.clone(),
+            out: out.clone(),
+            slot,
+            version,
+            arrived: out.arrived(),
+            head: RefCell::new(writer.into_head()),
+            parts: self.parts,
+            remaining: Cell::new(parts + u32::from(!local_appends.is_empty())),
+            has_errors: Cell::new(has_errors),
+        });
+        let op = core.context.mailbox.register_request(pending.clone(), parts);
+        for (part, (owner, (key, batch, verification))) in (0..).zip(self.batches) {
+            let append = CrossCoreAppend { op, part, acks: local_appends.acks(), key, batch, verification };
+            core.context.mailbox.send(owner, CoreMessage::Append(append));
+        }
+        if !local_appends.is_empty() {
+            let local = Appended {
+                base_offset: Offset::ZERO,
+                end: Offset::ZERO,
+                log_start: Offset::ZERO,
+                original_timestamp: None,
+                ticket: local_appends.ticket(),
+                leader_epoch: LeaderEpoch::default(),
+            };
+            core.replicas.acknowledge(
+                local_appends,
+                core.monotonic(),
+                ProduceCompletion::Part(pending, LOCAL_PART, local),
+            );
+        }
+    }
+}
+
+/// A Produce request that is waiting for results from other cores.
+struct PendingProduce<R: Runtime> {
+    runtime: R,
+    out: Rc<Outbox<RecordBytes<R>>>,
+    slot: Option<ResponseSlot>,
+    version: i16,
+    arrived: Instant,
+    head: RefCell<Vec<u8>>,
+    parts: SmallVec<[RemotePart; 4]>,
+    remaining: Cell<u32>,
+    has_errors: Cell<bool>,
+}
+
+impl<R: Runtime> AppendSink for PendingProduce<R> {
+    fn appended(&self, part: u32, result: Result<Appended, AppendError>, failures: &AckErrors) {
+        if part == LOCAL_PART && result.is_err() {
+            // The local journal failed after the local batches were already encoded as successful.
+            self.out.close(CloseReason::Offline);
+        } else if part != LOCAL_PART {
+            self.fill(self.parts[part as usize], &result);
+        }
+        for (position, failure) in failures {
+            // Other cores do not know positions in the response, so use the one stored for the part.
+            let position = self.parts.get(part as usize).map_or(*position as usize, |part| part.position);
+            self.overwrite(position + size_of::<i32>(), &failure.code().code().to_be_bytes());
+        }
+        if result.is_err() {
+            self.has_errors.set(true);
+        }
+        self.remaining.set(self.remaining.get() - 1);
+        if self.remaining.get() == 0 {
+            self.finish();
+        }
+    }
+}
+
+impl<R: Runtime> PendingProduce<R> {
+    fn overwrite(&self, at: usize, bytes: &[u8]) {
+        self.head.borrow_mut()[at..at + bytes.len()].copy_from_slice(bytes);
+    }
+
+    fn fill(&self, part: RemotePart, result: &Result<Appended, AppendError>) {
+        let (code, base, time, start) = match result {
+            Ok(a) => (ErrorCode::None, a.base_offset.0, log_append_time(a, part.append_time), a.log_start.0),
+            Err(error) => (errors::from_append_error(error), -1, -1, -1),
+        };
+        let mut at = part.position + size_of::<i32>();
+        let mut put = |bytes: &[u8]| {
+            self.overwrite(at, bytes);
+            at += bytes.len();
+        };
+        put(&code.code().to_be_bytes());
+        put(&base.to_be_bytes());
+        if self.version >= 2 {
+            put(&time.to_be_bytes());
+        }
+        if self.version >= 5 {
+            put(&start.to_be_bytes());
+        }
+    }
+
+    fn finish(&self) {
+        let writer = Writer::with_buffer(self.head.take());
+        match self.slot {
+            Some(slot) => {
+                let timed = timed(self.arrived, self.runtime.monotonic());
+                self.out.complete(slot, Reply::new(writer).timed(timed));
+            }
+            None => self.out.buffers().recycle_writer(writer),
+        }
+        if self.slot.is_none() && self.has_errors.get() {
+            self.out.close(CloseReason::SilentError);
+        }
+        self.out.flush();
+    }
+}
+
+/// Returns the final latency stages of a Produce request whose response became ready at `since`.
+pub(crate) fn timed(arrived: Instant, since: Instant) -> ResponseTiming {
+    ResponseTiming { last: Stage::ProduceAcknowledge, total: Stage::ProduceTotal, arrived, since }
+}
+
+/// Returns `log_append_time_ms` for the response: -1 if the topic uses `CreateTime`, and the time of the original
+/// append if the batch is a retry.
+pub(crate) fn log_append_time(appended: &Appended, append_time: i64) -> i64 {
+    if append_time == -1 { -1 } else { appended.original_timestamp.unwrap_or(append_time) }
+}

@@ -1,0 +1,128 @@
+//! AlterUserScramCredentials (51): creates, updates and deletes SCRAM credentials (KIP-554). The client salts and
+//! hashes each password before sending it.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use auth::scram::{Credential, Hash, ITERATIONS_MAX, ITERATIONS_MIN};
+use base::io::Runtime;
+use metadata::{CredentialKey, Credentials, MetadataRecord, Operation};
+use wire::ErrorCode;
+use wire::alter_user_scram_credentials::{Request, Response, Upsertion, UserResult};
+
+use crate::node::errors::{ApiError, authorization_failure, error_fields, from_control_error};
+use crate::node::quorum::requested_change::ChangeTimeout;
+use crate::node::requests::common::call::{ApiCall, RequestError};
+
+/// The maximum length of a user name, in bytes.
+const NAME_BYTES_MAX: usize = 1024;
+
+/// The maximum length of a salt, in bytes.
+const SALT_BYTES_MAX: usize = 1024;
+
+/// Returns the hash function for one of Kafka's SCRAM mechanism codes.
+pub(crate) fn hash(mechanism: i8) -> Option<Hash> {
+    match mechanism {
+        1 => Some(Hash::Sha256),
+        2 => Some(Hash::Sha512),
+        _ => None,
+    }
+}
+
+/// A credential to set, or to delete if it is `None`.
+type CredentialChange = (CredentialKey, Option<Credential>);
+
+fn key(name: &str, mechanism: i8) -> Result<CredentialKey, ApiError> {
+    if name.is_empty() || name.len() > NAME_BYTES_MAX {
+        let message = format!("Username must have 1 to {NAME_BYTES_MAX} bytes");
+        return Err((ErrorCode::UnacceptableCredential, message));
+    }
+    let unknown = || (ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism".to_owned());
+    Ok(CredentialKey { user: name.to_owned(), hash: hash(mechanism).ok_or_else(unknown)? })
+}
+
+fn upsertion(new: &Upsertion<'_>) -> Result<CredentialChange, ApiError> {
+    let key = key(new.name, new.mechanism)?;
+    let refused = |message: String| Err((ErrorCode::UnacceptableCredential, message));
+    let iterations = match u32::try_from(new.iterations) {
+        Ok(count) if count < ITERATIONS_MIN => return refused("Too few iterations".to_owned()),
+        Ok(count) if count > ITERATIONS_MAX => return refused("Too many iterations".to_owned()),
+        Ok(count) => count,
+        Err(_) => return refused("Too few iterations".to_owned()),
+    };
+    if new.salt.len() > SALT_BYTES_MAX {
+        return refused(format!("the salt is longer than {SALT_BYTES_MAX} bytes"));
+    }
+    // As in Kafka, any other length is stored. An empty value would let every client compute the proof.
+    if new.salted_password.is_empty() {
+        return refused("the salted password is empty".to_owned());
+    }
+    let credential = Credential::of_salted(key.hash, new.salted_password, new.salt.to_vec(), iterations);
+    Ok((key, Some(credential)))
+}
+
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
+    let request: Request<'_> = call.decode()?;
+    RequestError::check_item_counts([request.deletions.len(), request.upsertions.len()].into_iter())?;
+    let permit = call.permit();
+    let authorized = permit.cluster(Operation::Alter);
+    // The changes for one user are applied atomically.
+    let mut users: BTreeMap<&str, Result<Vec<CredentialChange>, ApiError>> = BTreeMap::new();
+    let mut seen = BTreeSet::new();
+    let deletions =
+        request.deletions.iter().map(|d| (d.name, key(d.name, d.mechanism).map(|key| (key, None))));
+    let upsertions = request.upsertions.iter().map(|u| (u.name, upsertion(u)));
+    for (name, change) in deletions.chain(upsertions) {
+        let duplicate = || {
+            (
+                ErrorCode::DuplicateResource,
+                "A user credential cannot be altered twice in the same request".to_owned(),
+            )
+        };
+        let change = authorized.map_err(authorization_failure).and(change);
+        let change =
+            change.and_then(|valid| if seen.insert(valid.0.clone()) { Ok(valid) } else { Err(duplicate()) });
+        let user_changes = users.entry(name).or_insert_with(|| Ok(Vec::new()));
+        match change {
+            Ok(valid) => user_changes.iter_mut().for_each(|changes| changes.push(valid.clone())),
+            Err(api_error) => *user_changes = Err(api_error),
+        }
+    }
+    let names: Vec<&str> = users.keys().copied().collect();
+    let requested: Vec<Result<Vec<CredentialChange>, ApiError>> = users.into_values().collect();
+    let (count, per_user) = (requested.len(), requested);
+    let change = call.core.metadata.change_metadata_within(ChangeTimeout::DEFAULT, move |catalog| {
+        let existing = catalog.image().credentials();
+        let outcomes: Vec<Result<(), ApiError>> =
+            per_user.iter().map(|user_changes| check_deletions(existing, user_changes)).collect();
+        let accepted = per_user.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+        let records =
+            accepted.flat_map(|(user_changes, _)| user_changes.iter().flatten()).map(|(key, credential)| {
+                let key = key.clone();
+                match credential.clone() {
+                    Some(credential) => MetadataRecord::CredentialSet { key, credential },
+                    None => MetadataRecord::CredentialRemoved { key },
+                }
+            });
+        (records.collect(), outcomes)
+    });
+    let outcomes = change.await.unwrap_or_else(|error| vec![Err(from_control_error(&error)); count]);
+    let done = names.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+    call.audit_change("altered passwords", done.map(|(name, _)| *name));
+    let results = names.into_iter().zip(outcomes).map(|(user, outcome)| {
+        let (error_code, error_message) = error_fields(outcome);
+        UserResult { user: Cow::Borrowed(user), error_code, error_message }
+    });
+    call.respond(&Response { results: results.collect(), ..Response::default() });
+    Ok(())
+}
+
+fn check_deletions(
+    existing: &Credentials,
+    user_changes: &Result<Vec<CredentialChange>, ApiError>,
+) -> Result<(), ApiError> {
+    let changes = user_changes.as_ref().map_err(Clone::clone)?;
+    let missing = changes.iter().any(|(key, credential)| credential.is_none() && !existing.contains_key(key));
+    let message = || "Attempt to delete a user credential that does not exist".to_owned();
+    if missing { Err((ErrorCode::ResourceNotFound, message())) } else { Ok(()) }
+}

@@ -1,0 +1,119 @@
+//! DescribeShareGroupOffsets (90): the start offsets and lag (KIP-1226) of share groups.
+//!
+//! A partition without a start offset reports -1, also if the topic or the group does not exist.
+
+use base::io::Runtime;
+use base::{PartitionKey, TopicId};
+use coordinator::group::Coordinator;
+use metadata::{Image, Operation, ResourceType};
+use wire::ErrorCode;
+use wire::describe_share_group_offsets::{
+    Request, RequestGroup, RequestTopic, Response, ResponseGroup, ResponsePartition, ResponseTopic,
+};
+
+use crate::node::limits::ITEMS_PER_REQUEST_MAX;
+use crate::node::requests::common::call::{ApiCall, RequestError};
+use crate::node::requests::common::permit::Permit;
+use crate::node::requests::groups::group;
+use crate::node::requests::groups::group::GroupResponseBudget;
+
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
+    let request: Request<'_> = call.decode()?;
+    let topics = request.groups.iter().flat_map(|group| group.topics.iter().flatten());
+    let items = request.groups.len() + topics.map(|topic| 1 + topic.partitions.len()).sum::<usize>();
+    RequestError::check_count(ITEMS_PER_REQUEST_MAX, items)?;
+    let (mut groups, mut budget) = (Vec::new(), GroupResponseBudget::default());
+    for group in &request.groups {
+        if !budget.insert(group.group_id) {
+            continue;
+        }
+        let result = if budget.is_full() {
+            Err(ErrorCode::CoordinatorNotAvailable)
+        } else {
+            describe(&call, group).await
+        };
+        let (topics, error_code) =
+            result.map_or_else(|code| (Vec::new(), code), |topics| (topics, ErrorCode::None));
+        budget.bytes +=
+            topics.iter().map(|t| t.topic_name.len() + size_of_val(t.partitions.as_slice())).sum::<usize>();
+        groups.push(ResponseGroup {
+            group_id: group.group_id.into(),
+            topics,
+            error_code,
+            error_message: None,
+        });
+    }
+    call.respond(&Response { groups, ..Response::default() });
+    Ok(())
+}
+
+async fn describe<R: Runtime>(
+    call: &ApiCall<'_, R>,
+    request: &RequestGroup<'_>,
+) -> Result<Vec<ResponseTopic<'static>>, ErrorCode> {
+    let (name, permit, catalog) = (request.group_id, call.permit(), call.core.catalog());
+    permit.group(Operation::Describe, name)?;
+    let mut topics: Vec<_> = match &request.topics {
+        Some(topics) => topics.iter().map(|topic| requested_topic(topic, &permit, catalog.image())).collect(),
+        None => {
+            let names = group::inspect_coordinator(call.core, name, Coordinator::share_topics).await?;
+            names.iter().filter_map(|topic| whole_topic(topic, &permit, catalog.image())).collect()
+        }
+    };
+    let (keys, rows): (Vec<_>, Vec<_>) = topics
+        .iter_mut()
+        .filter(|topic| !topic.topic_id.is_nil())
+        .flat_map(|topic| {
+            let id = TopicId(topic.topic_id);
+            topic
+                .partitions
+                .iter_mut()
+                .map(move |row| (PartitionKey { topic: id, index: row.partition_index }, row))
+        })
+        .unzip();
+    let offsets: Vec<_> = group::inspect_coordinator(call.core, name, move |coordinator, name| {
+        keys.into_iter().map(|key| Some((key, coordinator.share_offset(name, key)?))).collect()
+    })
+    .await?;
+    let starts: Vec<_> = offsets.iter().flatten().map(|(key, offset)| (*key, offset.start)).collect();
+    let readable = call.core.groups.offsets_after(&starts).await;
+    let lags: Vec<_> = group::inspect_coordinator(call.core, name, move |coordinator, name| {
+        starts
+            .iter()
+            .zip(readable)
+            .map(|((key, _), range)| coordinator.share_lag(name, *key, range?))
+            .collect()
+    })
+    .await?;
+    let found = rows.into_iter().zip(offsets).filter_map(|(row, offset)| Some((row, offset?.1)));
+    for ((row, offset), lag) in found.zip(lags) {
+        row.start_offset = offset.start.0;
+        row.leader_epoch = offset.leader_epoch.unwrap_or_default().0;
+        row.lag = lag.unwrap_or(-1);
+    }
+    Ok(topics)
+}
+
+/// The entry of a topic, without offsets. Its ID is nil if the topic is unknown or the client is not authorized.
+fn requested_topic(request: &RequestTopic<'_>, permit: &Permit, image: &Image) -> ResponseTopic<'static> {
+    let denied = permit.topic(Operation::Describe, request.topic_name).err();
+    let topic = image.topic(request.topic_name).filter(|_| denied.is_none());
+    let row = |&partition_index: &i32| ResponsePartition {
+        partition_index,
+        start_offset: -1,
+        error_code: denied.unwrap_or(ErrorCode::None),
+        ..ResponsePartition::default()
+    };
+    ResponseTopic {
+        topic_name: request.topic_name.to_owned().into(),
+        topic_id: topic.map(|topic| topic.id.0).unwrap_or_default(),
+        partitions: request.partitions.iter().map(row).collect(),
+    }
+}
+
+/// The entry for all partitions of a topic, unless the topic is hidden from the client.
+fn whole_topic(topic_name: &str, permit: &Permit, image: &Image) -> Option<ResponseTopic<'static>> {
+    let partitions = (0..image.topic(topic_name)?.partitions.len() as i32).collect();
+    let is_visible = permit.allows(Operation::Describe, ResourceType::Topic, topic_name);
+    is_visible.then(|| requested_topic(&RequestTopic { topic_name, partitions }, permit, image))
+}

@@ -1,0 +1,94 @@
+//! ListTransactions (66): lists the transactional IDs that this broker coordinates.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use base::CoreId;
+use base::io::Runtime;
+use coordinator::txn::{Transaction, TxnState};
+use metadata::{Operation, ResourceType};
+use regex::{Regex, RegexBuilder};
+use wire::ErrorCode;
+use wire::list_transactions::{Request, Response, TransactionState};
+
+use crate::node::limits::ITEMS_PER_REQUEST_MAX;
+use crate::node::requests::common::call::{ApiCall, RequestError};
+
+/// The size limit of a compiled ID pattern, in bytes. Together with the ID's length, it bounds the matching time.
+const PATTERN_BYTES_MAX: usize = 32 << 10;
+
+/// The filters of one request.
+#[derive(Clone)]
+struct TransactionFilter {
+    /// The valid states in the request's state filter.
+    states: BTreeSet<TxnState>,
+    /// Whether the request has a state filter, even one that contains only unknown states.
+    has_state_filter: bool,
+    producers: BTreeSet<i64>,
+    /// Matches transactions that started before this time, in milliseconds since the Unix epoch.
+    started_before_ms: Option<i64>,
+    pattern: Option<Regex>,
+}
+
+impl TransactionFilter {
+    fn matches(&self, id: &str, transaction: &Transaction) -> bool {
+        let is_open = transaction.started_ms >= 0 && transaction.state != TxnState::Empty;
+        (!self.has_state_filter || self.states.contains(&transaction.state))
+            && (self.producers.is_empty() || self.producers.contains(&transaction.producer_id))
+            && self.started_before_ms.is_none_or(|before| is_open && transaction.started_ms < before)
+            && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+    }
+}
+
+pub(crate) async fn serve<R: Runtime>(mut call: ApiCall<'_, R>) -> Result<(), RequestError> {
+    let request: Request<'_> = call.decode()?;
+    RequestError::check_count(
+        ITEMS_PER_REQUEST_MAX,
+        request.state_filters.len() + request.producer_id_filters.len(),
+    )?;
+    let unknown: BTreeSet<&str> =
+        request.state_filters.iter().copied().filter(|state| TxnState::from_name(state).is_none()).collect();
+    let now_ms = call.core.now().wall.0;
+    let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
+    let compile_anchored =
+        |pattern: &str| RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(PATTERN_BYTES_MAX).build();
+    let Ok(pattern) = pattern.map(compile_anchored).transpose() else {
+        let error_code = ErrorCode::InvalidRegularExpression;
+        call.respond(&Response { error_code, ..Response::default() });
+        return Ok(());
+    };
+    let filter = TransactionFilter {
+        states: request.state_filters.iter().filter_map(|state| TxnState::from_name(state)).collect(),
+        has_state_filter: !request.state_filters.is_empty(),
+        producers: request.producer_id_filters.iter().copied().collect(),
+        started_before_ms: (request.duration_filter >= 0)
+            .then(|| now_ms.saturating_sub(request.duration_filter)),
+        pattern,
+    };
+    let (mut error_code, mut transaction_states) = (ErrorCode::None, Vec::new());
+    for core in 0..call.core.node.cores {
+        let filter = filter.clone();
+        let lookup = move |core: std::rc::Rc<crate::node::core::Core<R>>| async move {
+            core.transactions.transaction_list(|id, transaction| filter.matches(id, transaction))
+        };
+        let (list, is_loading) = call.core.call(CoreId(core), lookup).await;
+        if is_loading {
+            error_code = ErrorCode::CoordinatorLoadInProgress;
+        }
+        transaction_states.extend(list.into_iter().map(|(id, transaction)| TransactionState {
+            transactional_id: Cow::Owned(id),
+            producer_id: transaction.producer_id,
+            transaction_state: Cow::Borrowed(transaction.state.name()),
+        }));
+    }
+    if error_code != ErrorCode::None {
+        transaction_states.clear();
+    }
+    let permit = call.permit();
+    transaction_states.retain(|state: &TransactionState<'_>| {
+        permit.allows(Operation::Describe, ResourceType::TransactionalId, &state.transactional_id)
+    });
+    let unknown_state_filters = unknown.into_iter().map(Cow::Borrowed).collect();
+    call.respond(&Response { error_code, unknown_state_filters, transaction_states, ..Response::default() });
+    Ok(())
+}

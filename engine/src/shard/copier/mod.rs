@@ -1,9 +1,0 @@
-//! Writes a leader's closed segments directly to a lagging follower's files.
-//!
-//! | File | Purpose |
-//! |---|---|
-//! | `state` | The `SegmentCopier` type, its state and its invariants |
-//! | `copy` | Segment copy: a lagging follower writes the leader's closed segments directly to files |
-
-pub(super) mod copy;
-pub(super) mod state;

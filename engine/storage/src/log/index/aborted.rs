@@ -1,0 +1,286 @@
+//! Aborted transactions, as a segment's `.txnindex` names them: Kafka's transaction index, version 0.
+//!
+//! | bytes | field |
+//! |---|---|
+//! | 0–1 | version, 0 |
+//! | 2–9 | producer id |
+//! | 10–17 | offset of its first record |
+//! | 18–25 | offset of its marker, which lies in this segment: entries rise by it |
+//! | 26–33 | last stable offset when it ended: nothing that was aborted later begins below |
+//!
+//! A segment without such transactions has no file.
+
+use std::collections::BTreeMap;
+
+use base::Offset;
+
+use super::checksums::{GROUP_BYTES, GROUP_ENTRIES, GroupChecksums};
+use super::entry::Entry;
+use crate::log::Malformed;
+use crate::log::cursor::Cursor;
+
+/// A transaction whose records nobody may see who reads committed ones only.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct AbortedTxn {
+    /// Whose it was.
+    pub producer: i64,
+    /// The offset of its first record.
+    pub first: Offset,
+    /// The offset of its marker.
+    pub last: Offset,
+    /// Below it no transaction was open when this one ended.
+    pub last_stable: Offset,
+}
+
+impl AbortedTxn {
+    /// Whether it has records among `from..end`, or its marker is.
+    #[must_use]
+    pub fn touches(&self, from: Offset, end: Offset) -> bool {
+        self.last >= from && self.first < end
+    }
+}
+
+impl Entry for AbortedTxn {
+    const BYTES: usize = 34;
+    const GROUP_BYTES: usize = GROUP_BYTES;
+    type Key = i64;
+    type Check = GroupChecksums;
+
+    fn read(bytes: &[u8]) -> AbortedTxn {
+        let at = |at: usize| i64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
+        AbortedTxn {
+            producer: at(2),
+            first: Offset(at(10)),
+            last: Offset(at(18)),
+            last_stable: Offset(at(26)),
+        }
+    }
+
+    fn write(self, out: &mut Vec<u8>) {
+        out.extend([0, 0]);
+        for field in [self.producer, self.first.0, self.last.0, self.last_stable.0] {
+            out.extend(field.to_be_bytes());
+        }
+    }
+
+    fn key(self) -> i64 {
+        self.last.0
+    }
+
+    fn last_offset(self, _base: Offset) -> Offset {
+        self.last
+    }
+}
+
+const _: () = assert!(GROUP_BYTES == GROUP_ENTRIES * AbortedTxn::BYTES);
+
+/// What a `.txnindex` is held against: one that is missing, shorter or changed would show what was aborted.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AbortedIndex {
+    /// How many it has.
+    pub entries: usize,
+    /// Of these.
+    pub sums: GroupChecksums,
+}
+
+/// Set in the encoded number of entries where their sums follow.
+const HAS_SUMS: u32 = 1 << 31;
+
+/// Which closed segments have a `.txnindex`.
+///
+/// Checkpoint encoding, big-endian: a count (4), then the base offset (8) and the entries (4) of each, ascending. Where the highest bit of
+/// the entries is set, their [`GroupChecksums`] follow, 4 each.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct AbortedIndexes(BTreeMap<Offset, AbortedIndex>);
+
+impl AbortedIndexes {
+    /// Whether no closed segment has one.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether its encoding has sums.
+    #[must_use]
+    pub fn has_sums(&self) -> bool {
+        self.0.values().any(|index| index.sums.has_any())
+    }
+
+    /// The segment at `base` was closed with this one.
+    pub fn close(&mut self, base: Offset, index: AbortedIndex) {
+        match index.entries {
+            0 => self.0.remove(&base),
+            _ => self.0.insert(base, index),
+        };
+    }
+
+    /// That of the segment at `base`.
+    #[must_use]
+    pub fn of(&self, base: Offset) -> Option<&AbortedIndex> {
+        self.0.get(&base)
+    }
+
+    /// The segments with a base in `from..end` that have one, ascending.
+    pub fn range(&self, from: Offset, end: Offset) -> impl Iterator<Item = (Offset, &AbortedIndex)> {
+        self.0.range(from..end.max(from)).map(|(base, index)| (*base, index))
+    }
+
+    /// The segments with a base in `from..end` are gone, or have none any more.
+    pub fn forget(&mut self, from: Offset, end: Offset) {
+        self.0.retain(|base, _| *base < from || *base >= end);
+    }
+
+    /// Appends the checkpoint's bytes.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.extend((self.0.len() as u32).to_be_bytes());
+        for (base, AbortedIndex { entries, sums }) in &self.0 {
+            out.extend(base.0.to_be_bytes());
+            out.extend((*entries as u32 | if sums.has_any() { HAS_SUMS } else { 0 }).to_be_bytes());
+            sums.encode(out);
+        }
+    }
+
+    /// Reads what [`AbortedIndexes::encode`] wrote, from the start of `bytes`; returns the bytes used.
+    ///
+    /// # Errors
+    /// If the bytes end early or contradict themselves.
+    pub fn decode(bytes: &[u8]) -> Result<(AbortedIndexes, usize), Malformed> {
+        const WHAT: &str = "segments with aborted transactions";
+        let mut from = Cursor::new(bytes);
+        let mut read = BTreeMap::new();
+        for _ in 0..from.count(12, WHAT)? {
+            let malformed = from.malformed(WHAT);
+            let (base, word) = (Offset(from.i64(WHAT)?), from.u32(WHAT)?);
+            let entries = (word & !HAS_SUMS) as usize;
+            let rises = read.last_key_value().is_none_or(|(last, _)| *last < base);
+            if base.0 < 0 || entries == 0 || !rises {
+                return Err(malformed);
+            }
+            let sums = if word & HAS_SUMS == 0 {
+                GroupChecksums::UNKNOWN
+            } else {
+                GroupChecksums::decode(&mut from, entries)?
+            };
+            read.insert(base, AbortedIndex { entries, sums });
+        }
+        Ok((AbortedIndexes(read), from.at()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::io::BLOCK;
+
+    use super::*;
+    use crate::log::IndexTail;
+    use crate::log::index::FileTail;
+
+    /// So many entries, of which nothing is written.
+    fn tail_of(entries: i64) -> FileTail<AbortedTxn> {
+        let mut tail = FileTail::new();
+        for n in 0..entries {
+            tail.push(AbortedTxn {
+                producer: n,
+                first: Offset(2 * n),
+                last: Offset(2 * n + 1),
+                last_stable: Offset(2 * n + 2),
+            });
+        }
+        tail
+    }
+
+    #[test]
+    fn sums_are_the_same_however_the_file_was_written_and_tell_a_wrong_bit_in_any_group() {
+        let unwritten = tail_of(5_000);
+        let (file, whole) = (unwritten.unwritten().1.to_vec(), unwritten.whole());
+        for blocks in [1, 5, 17, 40] {
+            let mut index = IndexTail::begun(Offset::ZERO, unwritten.clone());
+            for end in (0..file.len()).step_by(blocks * BLOCK) {
+                index.aborted.written_to(end as u64);
+                let mut bytes = Vec::new();
+                index.encode(&mut bytes);
+                assert_eq!(IndexTail::decode(&bytes), Ok((index.clone(), bytes.len())));
+                assert_eq!(index.aborted.whole(), whole, "{blocks} blocks at a time");
+            }
+        }
+        // What a cut keeps of the file, if that holds.
+        let cut = |file: &[u8]| {
+            let last = FileTail::<AbortedTxn>::last_group(file.len() as u64) as usize;
+            let mut tail =
+                FileTail::<AbortedTxn>::of_file(file.len() as u64, &file[last..], whole.sums.clone())?;
+            while let Err((at, bytes)) = tail.cut(Offset::ZERO, Offset(200)) {
+                tail.take_back(at, &file[at as usize..][..bytes]).then_some(())?;
+            }
+            Some(tail.whole())
+        };
+        assert_eq!(cut(&file), Some(tail_of(100).whole()));
+        for shorter in [AbortedTxn::GROUP_BYTES, 2 * AbortedTxn::GROUP_BYTES, file.len() - AbortedTxn::BYTES]
+        {
+            assert_eq!(cut(&file[..shorter]), None, "{shorter} bytes");
+        }
+        for at in [9, AbortedTxn::GROUP_BYTES + 9, file.len() - 1] {
+            let mut rotten = file.clone();
+            rotten[at] ^= 1;
+            assert_eq!(cut(&rotten), None, "byte {at}");
+        }
+    }
+
+    #[test]
+    fn indexes_that_were_stored_without_sums_are_believed_and_stay_without() {
+        let stored = [&1u32.to_be_bytes()[..], &40i64.to_be_bytes(), &3u32.to_be_bytes()].concat();
+        let (indexes, _) = AbortedIndexes::decode(&stored).expect("whole");
+        let index = indexes.of(Offset(40)).expect("named");
+        assert!(index.entries == 3 && index.sums.holds(0, b"any"));
+        let mut again = Vec::new();
+        indexes.encode(&mut again);
+        assert_eq!(again, stored);
+
+        // The active one, with a block on the disk: its only sum is the last thing stored.
+        let mut index = IndexTail::begun(Offset::ZERO, tail_of(200));
+        index.aborted.written_to(BLOCK as u64);
+        let mut stored = Vec::new();
+        index.encode(&mut stored);
+        stored.truncate(stored.len() - 4);
+        stored[0] = 2;
+        let (index, used) = IndexTail::decode(&stored).expect("whole");
+        assert_eq!(
+            (used, index.aborted.whole()),
+            (stored.len(), AbortedIndex { entries: 200, sums: GroupChecksums::UNKNOWN })
+        );
+    }
+
+    #[test]
+    fn an_entry_is_kafkas() {
+        let entry = AbortedTxn { producer: 7, first: Offset(10), last: Offset(20), last_stable: Offset(9) };
+        let mut bytes = Vec::new();
+        entry.write(&mut bytes);
+        assert_eq!(bytes.len(), AbortedTxn::BYTES);
+        assert_eq!((&bytes[..2], bytes[9], bytes[17], bytes[25], bytes[33]), (&[0, 0][..], 7, 10, 20, 9));
+        assert_eq!(AbortedTxn::read(&bytes), entry);
+        let touched = [(0, 10), (0, 11), (20, 30), (21, 30)]
+            .map(|(from, end)| entry.touches(Offset(from), Offset(end)));
+        assert_eq!(touched, [false, true, true, false]);
+    }
+
+    #[test]
+    fn the_segments_that_have_entries_survive() {
+        let mut indexes = AbortedIndexes::default();
+        for (base, entries) in [(0, 3), (40, 0), (80, 5_000), (90, 7)] {
+            indexes.close(Offset(base), tail_of(entries).whole());
+        }
+        indexes.forget(Offset(85), Offset(91));
+        let mut bytes = Vec::new();
+        indexes.encode(&mut bytes);
+        assert_eq!(AbortedIndexes::decode(&bytes), Ok((indexes.clone(), bytes.len())));
+        let below: Vec<_> =
+            indexes.range(Offset(0), Offset(80)).map(|(base, index)| (base, index.entries)).collect();
+        assert_eq!(below, [(Offset(0), 3)]);
+        assert_eq!(
+            [80, 40].map(|base| indexes.of(Offset(base)).map(|index| index.entries)),
+            [Some(5_000), None]
+        );
+        for cut in 0..bytes.len() {
+            assert!(AbortedIndexes::decode(&bytes[..cut]).is_err(), "cut at {cut}");
+        }
+    }
+}

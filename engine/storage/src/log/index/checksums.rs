@@ -1,0 +1,73 @@
+//! What tells whether the written part of a `.txnindex` is as it was written.
+
+use base::io::BLOCK;
+
+use super::entry::Check;
+use crate::log::Malformed;
+use crate::log::cursor::Cursor;
+
+/// The smallest run of whole blocks that holds whole entries …
+pub(super) const GROUP_BYTES: usize = 17 * BLOCK;
+
+/// … and how many.
+pub const GROUP_ENTRIES: usize = 2_048;
+
+/// The CRC-32C of each group of entries of a `.txnindex`; the last group may be short. Kafka's format has no room for them, and one wrong bit
+/// in a producer's id shows what that producer aborted: so the checkpoint has them, 4 bytes for 2,048 entries.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupChecksums(Option<Vec<u32>>);
+
+impl Default for GroupChecksums {
+    fn default() -> GroupChecksums {
+        GroupChecksums(Some(Vec::new()))
+    }
+}
+
+impl GroupChecksums {
+    /// Of an index that was written by a release without sums: anything passes.
+    pub(super) const UNKNOWN: GroupChecksums = GroupChecksums(None);
+
+    /// Whether there is a sum.
+    #[must_use]
+    pub fn has_any(&self) -> bool {
+        self.0.as_ref().is_some_and(|sums| !sums.is_empty())
+    }
+
+    /// Whether these are all entries of a group, counted from 0.
+    #[must_use]
+    pub fn holds(&self, group: usize, entries: &[u8]) -> bool {
+        self.0.as_ref().is_none_or(|sums| sums.get(group) == Some(&crc32c::crc32c(entries)))
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.0.iter().flatten().flat_map(|sum| sum.to_be_bytes()));
+    }
+
+    /// Reads the sums of so many entries.
+    pub(super) fn decode(from: &mut Cursor<'_>, entries: usize) -> Result<GroupChecksums, Malformed> {
+        let groups = entries.div_ceil(GROUP_ENTRIES);
+        let sums = (0..groups).map(|_| from.u32("transaction index checksums"));
+        Ok(GroupChecksums(Some(sums.collect::<Result<_, _>>()?)))
+    }
+}
+
+impl Check for GroupChecksums {
+    fn add(&mut self, at: usize, entries: &[u8]) {
+        let Some(sums) = &mut self.0 else { return };
+        let (joining, behind) = entries.split_at(entries.len().min(at.next_multiple_of(GROUP_BYTES) - at));
+        if let Some(last) = sums.last_mut() {
+            *last = crc32c::crc32c_append(*last, joining);
+        }
+        sums.extend(behind.chunks(GROUP_BYTES).map(crc32c::crc32c));
+    }
+
+    fn take_back(&mut self, at: usize, entries: &[u8]) -> bool {
+        let Some(sums) = &mut self.0 else { return true };
+        let read = entries.chunks(GROUP_BYTES).map(crc32c::crc32c);
+        let holds = sums.get(at / GROUP_BYTES..).is_some_and(|behind| behind.iter().copied().eq(read));
+        if holds {
+            sums.truncate(at / GROUP_BYTES);
+        }
+        holds
+    }
+}

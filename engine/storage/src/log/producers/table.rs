@@ -1,0 +1,558 @@
+//! All producers of a partition.
+
+use base::record::BatchHeader;
+use base::{Offset, WallMs};
+use rustc_hash::FxHashMap;
+
+use super::displaced::{DisplacedBatch, DisplacedBatches};
+use super::entry::{BatchMetadata, ProducerEntry, in_sequence, last_sequence};
+use super::error::ProducerError;
+use super::marker::CompletedTxn;
+use super::transactions::Transactions;
+
+/// Producers remembered per partition. One more, and those that have been silent longest are forgotten:
+/// their next batch is accepted whatever its sequence, as after an expiry.
+pub const PRODUCERS_MAX: usize = 16 * 1024;
+
+/// Transactions that a partition has open at most: their producers are not forgotten, so there must be others.
+pub const OPEN_MAX: usize = PRODUCERS_MAX / 2;
+
+/// One in so many is forgotten at once, so that a full table does not search at every new producer.
+const EVICTED_SHARE: usize = 16;
+
+/// Producers that were refused before anything was known of them: one more, and those before it are forgotten.
+const REFUSED_MAX: usize = 256;
+
+/// What to do with a batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SequenceVerdict {
+    /// It is new.
+    Append,
+    /// It is a retry: answer with these and append nothing.
+    Duplicate {
+        /// The offset that the first attempt got.
+        base_offset: Offset,
+        /// The offset of its last record: answer once that is durable.
+        last_offset: Offset,
+        /// Its largest timestamp, ms: with the broker's timestamps, when it was appended.
+        append_time: i64,
+    },
+}
+
+/// The producers of a partition: `check` a batch, and if it is appended `apply` it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ProducerTable {
+    pub(super) entries: FxHashMap<i64, ProducerEntry>,
+    evicted: u64,
+    /// Of producers that are not among them: the epoch and the sequence that has to come first.
+    refused: FxHashMap<i64, (i16, i32)>,
+    /// `None` where no producer has sent more batches than its entry holds.
+    displaced: Option<Box<DisplacedBatches>>,
+    /// `None` where there never was any.
+    pub(super) transactions: Option<Box<Transactions>>,
+}
+
+impl ProducerTable {
+    /// Nobody yet.
+    #[must_use]
+    pub fn new() -> ProducerTable {
+        ProducerTable::default()
+    }
+
+    /// Producers remembered.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Whether none is.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Producers forgotten for lack of room since this table was made.
+    #[must_use]
+    pub fn evicted(&self) -> u64 {
+        self.evicted
+    }
+
+    /// What is remembered of a producer.
+    #[must_use]
+    pub fn get(&self, producer: i64) -> Option<&ProducerEntry> {
+        self.entries.get(&producer)
+    }
+
+    /// All of them by producer id.
+    #[must_use]
+    pub fn sorted(&self) -> Vec<(i64, &ProducerEntry)> {
+        let mut sorted: Vec<_> = self.entries.iter().map(|(&producer, entry)| (producer, entry)).collect();
+        sorted.sort_unstable_by_key(|&(producer, _)| producer);
+        sorted
+    }
+
+    /// Judges a client's batch, whose base offset is not read. One without a producer id passes.
+    ///
+    /// # Errors
+    /// [`ProducerError`]; the batch must not be appended.
+    pub fn check(&self, header: &BatchHeader) -> Result<SequenceVerdict, ProducerError> {
+        let producer = header.producer_id();
+        let (epoch, first) = (header.producer_epoch(), header.base_sequence());
+        let Some(entry) = (producer >= 0).then(|| self.entries.get(&producer)).flatten() else {
+            return match self.refused.get(&producer) {
+                Some(&(refused_in, refused)) if refused_in == epoch && is_later(first, refused) => {
+                    Err(ProducerError::OutOfOrder { producer, epoch, last: -1, got: first })
+                }
+                _ => Ok(SequenceVerdict::Append),
+            };
+        };
+        if epoch == entry.epoch {
+            let last = last_sequence(header);
+            let same = |b: &&BatchMetadata| b.last_sequence == last && b.first_sequence() == first;
+            if let Some(batch) = entry.batches().find(same) {
+                return Ok(SequenceVerdict::Duplicate {
+                    base_offset: batch.base_offset(),
+                    last_offset: batch.last_offset,
+                    append_time: batch.timestamp,
+                });
+            }
+            // After the wrap to 0, a smaller sequence number is a new one.
+            if let Some(end) = entry.end_of_old(first, last)
+                && !is_later(first, entry.last_sequence())
+            {
+                return Err(ProducerError::Old { producer, epoch, got: first, end });
+            }
+        }
+        if epoch < entry.epoch {
+            return Err(ProducerError::InvalidEpoch { producer, current: entry.epoch, got: epoch });
+        }
+        let last = if epoch == entry.epoch { entry.last_sequence() } else { -1 };
+        // What a coordinator writes for a producer has no sequence.
+        let is_free = first < 0 || epoch == entry.epoch && entry.is_forgotten;
+        if !is_free && !in_sequence(last, first) {
+            return Err(ProducerError::OutOfOrder { producer, epoch, last, got: first });
+        }
+        if entry.txn_first_offset.is_some() && !header.attributes().is_transactional() {
+            return Err(ProducerError::NotInTransaction { producer });
+        }
+        Ok(SequenceVerdict::Append)
+    }
+
+    /// A client's batch is refused, and will come again. Of a producer of which nothing is known any batch may be the first, so those
+    /// that are on their way behind this one would take its place, and it could never be appended.
+    pub fn refuse(&mut self, header: &BatchHeader) {
+        let (producer, epoch) = (header.producer_id(), header.producer_epoch());
+        let first = header.base_sequence();
+        if producer < 0 || first < 0 || self.entries.contains_key(&producer) {
+            return;
+        }
+        if self.refused.len() >= REFUSED_MAX {
+            self.refused.clear();
+        }
+        let known = self.refused.entry(producer).or_insert((epoch, first));
+        if epoch > known.0 || epoch == known.0 && is_later(known.1, first) {
+            *known = (epoch, first);
+        }
+    }
+
+    /// Remembers an appended batch (header with its final offset). One at or below what is already
+    /// remembered of its producer is ignored, so replay may repeat.
+    pub fn apply(&mut self, header: &BatchHeader) {
+        let (producer, attributes) = (header.producer_id(), header.attributes());
+        if producer < 0 || attributes.is_control() {
+            return;
+        }
+        if header.base_sequence() >= 0 {
+            self.remember(producer, header);
+        }
+        if attributes.is_transactional() {
+            self.begin(producer, header);
+        }
+    }
+
+    fn remember(&mut self, producer: i64, header: &BatchHeader) {
+        let memo = BatchMetadata::of(header);
+        if let Some(entry) = self.entries.get_mut(&producer) {
+            if entry.batches.last().is_none_or(|last| last.last_offset < memo.last_offset)
+                && let Some(batch) = entry.remember(memo)
+            {
+                self.displaced.get_or_insert_default().push(DisplacedBatch {
+                    producer,
+                    batch,
+                    by: memo.last_offset,
+                });
+            }
+            return;
+        }
+        let mut entry = ProducerEntry::new(memo.epoch);
+        entry.remember(memo);
+        self.refused.remove(&producer);
+        self.insert(producer, entry);
+    }
+
+    /// Forgets producers not heard of, in their records' time, for `expiration_ms`
+    /// (`producer.id.expiration.ms`) and without an open transaction. Returns how many.
+    pub fn expire(&mut self, now: WallMs, expiration_ms: u64) -> usize {
+        let before = self.entries.len();
+        self.entries.retain(|_, entry| {
+            let silent = now.0.saturating_sub(entry.last_timestamp);
+            entry.txn_first_offset.is_some()
+                || u64::try_from(silent).is_ok_and(|ms| ms < expiration_ms)
+                || silent < 0
+        });
+        self.forget_displaced();
+        before - self.entries.len()
+    }
+
+    /// Nobody goes back below both offsets any more: see [`ProducerTable::settle`].
+    pub(crate) fn settle_batches(&mut self, high_watermark: Offset, written: Offset) {
+        self.displaced.iter_mut().for_each(|displaced| displaced.settle(high_watermark, written));
+    }
+
+    /// A producer that is forgotten and comes back has a gap behind the batches of its earlier time.
+    fn forget_displaced(&mut self) {
+        let entries = &self.entries;
+        self.displaced
+            .iter_mut()
+            .for_each(|displaced| displaced.retain(|producer| entries.contains_key(&producer)));
+    }
+
+    /// By producer, oldest first: the batches that those at or above `offset` pushed out.
+    fn displaced_from(&self, offset: Offset) -> FxHashMap<i64, Vec<BatchMetadata>> {
+        let mut batches: FxHashMap<i64, Vec<BatchMetadata>> = FxHashMap::default();
+        for pushed in self.displaced.iter().flat_map(|displaced| displaced.from(offset)) {
+            batches.entry(pushed.producer).or_default().push(pushed.batch);
+        }
+        batches
+    }
+
+    /// The producers that may have batches below `offset`, none of which is remembered.
+    #[must_use]
+    pub fn lost_below(&self, offset: Offset) -> Vec<i64> {
+        let displaced = self.displaced_from(offset);
+        let is_lost = |(producer, entry): &(&i64, &ProducerEntry)| {
+            let oldest = displaced.get(producer).map_or(entry.batches.first(), |batches| batches.first());
+            oldest.is_some_and(|oldest| {
+                oldest.last_offset >= offset && (oldest.epoch, oldest.first_sequence()) != (0, 0)
+            })
+        };
+        self.entries.iter().filter(is_lost).map(|(producer, _)| *producer).collect()
+    }
+
+    /// Takes a producer from `read`, which is the log's word on it. `later` knew it before a cut.
+    pub fn recall(&mut self, producer: i64, read: &ProducerTable, later: &ProducerTable) {
+        let Some(mut entry) = read.get(producer).filter(|entry| entry.last().is_some()).cloned() else {
+            return;
+        };
+        // No snapshot says that.
+        entry.is_whole |=
+            later.get(producer).is_some_and(|later| later.is_whole && later.epoch == entry.epoch);
+        match self.entries.get_mut(&producer) {
+            Some(ours) if ours.epoch <= entry.epoch => {
+                (ours.epoch, ours.batches) = (entry.epoch, entry.batches);
+                (ours.is_whole, ours.is_forgotten) = (entry.is_whole, false);
+            }
+            Some(_) => {}
+            // A transaction that was open there has kept its producer.
+            None => self.insert(producer, ProducerEntry { txn_first_offset: None, ..entry }),
+        }
+    }
+
+    /// The table as if batches at or above `offset` never were: what a checkpoint at `offset` stores. Applying the later batches
+    /// again leads back here. Below what is [settled](ProducerTable::settle) it lacks those that are [lost](ProducerTable::lost_below).
+    #[must_use]
+    pub fn snapshot_below(&self, offset: Offset) -> ProducerTable {
+        // The first marker of each producer that is not there yet: what it changed was so before it.
+        let mut undone: FxHashMap<i64, &CompletedTxn> = FxHashMap::default();
+        for ended in self.transactions.iter().flat_map(|transactions| transactions.ended_from(offset)) {
+            undone.entry(ended.producer).or_insert(ended);
+        }
+        let displaced = self.displaced_from(offset);
+        let below = |(&producer, entry): (&i64, &ProducerEntry)| {
+            let displaced = displaced.get(&producer).map_or(&[][..], Vec::as_slice);
+            Some((producer, entry.below(offset, undone.get(&producer).copied(), displaced)?))
+        };
+        let entries: FxHashMap<i64, ProducerEntry> = self.entries.iter().filter_map(below).collect();
+        let transactions = self.transactions.as_ref().map(|transactions| {
+            let open = entries.values().filter_map(|entry| entry.txn_first_offset);
+            Box::new(transactions.below(offset, open))
+        });
+        ProducerTable { entries, transactions, ..ProducerTable::default() }
+    }
+
+    pub(super) fn insert(&mut self, producer: i64, entry: ProducerEntry) {
+        // What is replayed may have more open than are let in: of those that are left so many can be forgotten that the search pays.
+        if self.entries.len() >= PRODUCERS_MAX.max(2 * self.open_len()) {
+            self.forget_oldest();
+        }
+        self.entries.insert(producer, entry);
+    }
+
+    /// Forgets some of the producers whose last batch is oldest, and says how many. One with an open transaction is never among them.
+    pub fn forget_oldest(&mut self) -> usize {
+        let newest = |entry: &ProducerEntry| {
+            entry.batches.last().map(|batch| batch.last_offset).max(entry.last_marker())
+        };
+        let idle = self.entries.iter().filter(|(_, entry)| entry.txn_first_offset.is_none());
+        let mut ages: Vec<_> = idle.map(|(&producer, entry)| (newest(entry), producer)).collect();
+        let forgotten = ages.len().div_ceil(EVICTED_SHARE);
+        if forgotten > 0 {
+            ages.select_nth_unstable(forgotten - 1);
+        }
+        for (_, producer) in &ages[..forgotten] {
+            self.entries.remove(producer);
+        }
+        self.forget_displaced();
+        self.evicted += forgotten as u64;
+        forgotten
+    }
+}
+
+/// Whether a sequence number comes behind another one: 0 follows 2^31 − 1.
+fn is_later(sequence: i32, other: i32) -> bool {
+    let ahead = sequence.wrapping_sub(other) & i32::MAX;
+    (1..1 << 30).contains(&ahead)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::fixture::Batch;
+
+    const PRODUCER: i64 = 9;
+
+    fn batch(epoch: i16, sequence: i32, records: i32, base: i64) -> Batch {
+        let producer_epoch = epoch;
+        Batch { base, records, producer: PRODUCER, producer_epoch, sequence, ..Batch::default() }
+    }
+
+    /// Checks a batch, and applies it if it is to be appended.
+    fn offer(table: &mut ProducerTable, batch: Batch) -> Result<SequenceVerdict, ProducerError> {
+        let verdict = table.check(&batch.header())?;
+        if verdict == SequenceVerdict::Append {
+            table.apply(&batch.header());
+        }
+        Ok(verdict)
+    }
+
+    fn appended(batches: &[Batch]) -> ProducerTable {
+        let mut table = ProducerTable::new();
+        for &batch in batches {
+            assert_eq!(offer(&mut table, batch), Ok(SequenceVerdict::Append));
+        }
+        table
+    }
+
+    fn duplicate(base: i64, last: i64) -> Result<SequenceVerdict, ProducerError> {
+        let (base_offset, last_offset) = (Offset(base), Offset(last));
+        Ok(SequenceVerdict::Duplicate { base_offset, last_offset, append_time: 1_000 })
+    }
+
+    fn out_of_order(epoch: i16, last: i32, got: i32) -> Result<SequenceVerdict, ProducerError> {
+        Err(ProducerError::OutOfOrder { producer: PRODUCER, epoch, last, got })
+    }
+
+    fn old(epoch: i16, got: i32, end: i64) -> Result<SequenceVerdict, ProducerError> {
+        Err(ProducerError::Old { producer: PRODUCER, epoch, got, end: Offset(end) })
+    }
+
+    #[test]
+    fn a_batch_without_a_producer_is_none_of_our_business() {
+        let mut table = ProducerTable::new();
+        assert_eq!(offer(&mut table, Batch::default()), Ok(SequenceVerdict::Append));
+        assert!(table.is_empty());
+    }
+
+    #[test]
+    fn an_unknown_producer_may_begin_anywhere() {
+        let mut table = appended(&[batch(3, 1_234, 2, 0)]);
+        assert_eq!(offer(&mut table, batch(3, 1_236, 1, 2)), Ok(SequenceVerdict::Append));
+    }
+
+    #[test]
+    fn what_follows_a_refused_batch_does_not_come_before_it() {
+        let refused = |sequences: &[i32]| {
+            let mut table = ProducerTable::new();
+            sequences.iter().for_each(|&sequence| table.refuse(&batch(1, sequence, 2, 0).header()));
+            table
+        };
+        // The second pair wraps.
+        for (first, next) in [(0, 2), (i32::MAX - 1, 0)] {
+            let mut table = refused(&[next, first]);
+            assert_eq!(offer(&mut table, batch(1, next, 2, 0)), out_of_order(1, -1, next));
+            assert_eq!(offer(&mut table, batch(1, first, 2, 0)), Ok(SequenceVerdict::Append));
+            table.refuse(&batch(1, first, 2, 0).header());
+            assert_eq!(
+                offer(&mut table, batch(1, next, 2, 2)),
+                Ok(SequenceVerdict::Append),
+                "it is known by now"
+            );
+        }
+        assert_eq!(
+            offer(&mut refused(&[0]), batch(2, 0, 2, 0)),
+            Ok(SequenceVerdict::Append),
+            "the sequence restarts at zero"
+        );
+    }
+
+    #[test]
+    fn a_gap_and_a_partial_overlap_are_out_of_order() {
+        let mut table = appended(&[batch(0, 0, 10, 0)]);
+        assert_eq!(offer(&mut table, batch(0, 11, 1, 10)), out_of_order(0, 9, 11));
+        assert_eq!(offer(&mut table, batch(0, 0, 9, 10)), old(0, 0, 10), "all of it is there");
+        assert_eq!(offer(&mut table, batch(0, 5, 10, 10)), out_of_order(0, 9, 5));
+        assert_eq!(offer(&mut table, batch(0, 10, 1, 10)), Ok(SequenceVerdict::Append));
+    }
+
+    #[test]
+    fn any_of_the_last_five_is_answered_with_its_offset() {
+        let mut table =
+            appended(&(0..7).map(|i| batch(0, 3 * i, 3, 100 + 3 * i64::from(i))).collect::<Vec<_>>());
+        for i in 2..7 {
+            let first = 100 + 3 * i64::from(i);
+            assert_eq!(offer(&mut table, batch(0, 3 * i, 3, 500)), duplicate(first, first + 2));
+        }
+        for i in 0..2 {
+            assert_eq!(
+                offer(&mut table, batch(0, 3 * i, 3, 500)),
+                old(0, 3 * i, 106),
+                "its place is forgotten"
+            );
+        }
+    }
+
+    /// A producer goes on with the next leader before it gives up on what the last one did not answer.
+    #[test]
+    fn an_old_retry_is_known_only_where_the_whole_epoch_was_seen() {
+        let later = |from: i32| (from..from + 7).map(|i| batch(1, i, 1, i64::from(i))).collect::<Vec<_>>();
+        let mut begun_later = appended(&later(3));
+        assert_eq!(offer(&mut begun_later, batch(1, 3, 1, 50)), out_of_order(1, 9, 3));
+        assert_eq!(offer(&mut begun_later, batch(1, 0, 1, 50)), out_of_order(1, 9, 0));
+        let mut whole = appended(&later(0));
+        assert_eq!(offer(&mut whole, batch(1, 1, 1, 50)), old(1, 1, 2));
+        assert_eq!(offer(&mut whole, batch(1, 5, 3, 50)), out_of_order(1, 6, 5), "a part of it is new");
+        let mut bytes = Vec::new();
+        whole.encode(&mut bytes);
+        let (mut restarted, _) = ProducerTable::decode(&bytes).expect("it was just written");
+        assert_eq!(offer(&mut restarted, batch(1, 1, 1, 50)), old(1, 1, 2), "also after a start");
+        assert_eq!(offer(&mut whole.snapshot_below(Offset(4)), batch(1, 0, 1, 50)), duplicate(0, 0));
+        let mut cut = restarted.snapshot_below(Offset(4));
+        assert_eq!(offer(&mut cut, batch(1, 0, 1, 50)), old(1, 0, 2));
+        assert_eq!(offer(&mut cut, batch(1, 4, 1, 4)), Ok(SequenceVerdict::Append));
+    }
+
+    #[test]
+    fn batches_that_are_settled_are_let_go_and_their_producer_is_lost_below_them() {
+        let mut table = appended(&(0..300).map(|i| batch(0, i, 1, i64::from(i))).collect::<Vec<_>>());
+        let first_known =
+            |table: &ProducerTable| (1..300).find(|at| table.lost_below(Offset(*at)).is_empty());
+        table.settle(Offset(300), Offset(0));
+        assert_eq!(first_known(&table), Some(1), "a checkpoint may go back to what is written");
+        table.settle(Offset(0), Offset(300));
+        assert_eq!(first_known(&table), Some(168), "followers that stand still cost no more than 128");
+        table.settle(Offset(250), Offset(300));
+        assert_eq!(first_known(&table), Some(246));
+        assert!(table.snapshot_below(Offset(245)).is_empty());
+    }
+
+    #[test]
+    fn a_cut_of_all_that_a_producer_had_in_flight_does_not_forget_it() {
+        let numbered = |numbers: std::ops::Range<i32>| numbers.map(|i| batch(0, i, 1, i64::from(i)));
+        let mut cut = appended(&numbered(0..12).collect::<Vec<_>>()).snapshot_below(Offset(7));
+        assert_eq!(offer(&mut cut, batch(0, 12, 1, 7)), out_of_order(0, 6, 12), "it would leave a gap");
+        numbered(7..20).for_each(|next| assert_eq!(offer(&mut cut, next), Ok(SequenceVerdict::Append)));
+        assert_eq!(offer(&mut cut, batch(0, 8, 1, 20)), old(0, 8, 15));
+    }
+
+    #[test]
+    fn sequences_wrap_after_the_largest() {
+        let mut table =
+            appended(&[batch(0, i32::MAX - 4, 3, 0), batch(0, i32::MAX - 1, 5, 3), batch(0, 3, 1, 8)]);
+        assert_eq!(offer(&mut table, batch(0, i32::MAX - 1, 5, 90)), duplicate(3, 7));
+        let mut edge = appended(&[batch(0, i32::MAX, 1, 0), batch(0, 0, 1, 1)]);
+        assert_eq!(offer(&mut edge, batch(0, i32::MAX, 1, 90)), duplicate(0, 0));
+        assert_eq!(offer(&mut edge, batch(0, 2, 1, 90)), out_of_order(0, 0, 2));
+    }
+
+    #[test]
+    fn the_first_batch_after_a_sequence_wrap_is_no_duplicate() {
+        let end = i64::from(i32::MAX);
+        let mut table = appended(&[batch(0, 0, i32::MAX, 0), batch(0, i32::MAX, 1, end)]);
+        assert_eq!(offer(&mut table, batch(0, 1, 1, end + 1)), out_of_order(0, i32::MAX, 1));
+        assert_eq!(offer(&mut table, batch(0, 0, 1, end + 1)), Ok(SequenceVerdict::Append));
+    }
+
+    #[test]
+    fn a_retry_before_the_last_five_batches_is_out_of_order_unless_sequence_zero_came_first() {
+        for first in [0, 100, i32::MAX - 2] {
+            let sequence = |index| first.wrapping_add(index) & i32::MAX;
+            let batches: Vec<_> = (0..6).map(|index| batch(0, sequence(index), 1, index.into())).collect();
+            let mut table = appended(&batches);
+            assert_eq!(offer(&mut table, batches[1]), duplicate(1, 1));
+            let expected = if first == 0 { old(0, 0, 1) } else { out_of_order(0, sequence(5), first) };
+            assert_eq!(offer(&mut table, batches[0]), expected);
+        }
+    }
+
+    #[test]
+    fn a_new_epoch_begins_at_zero_and_fences_the_old_one() {
+        let mut table = appended(&[batch(2, 0, 5, 0)]);
+        assert_eq!(offer(&mut table, batch(3, 5, 1, 5)), out_of_order(3, -1, 5));
+        assert_eq!(offer(&mut table, batch(3, 0, 5, 5)), Ok(SequenceVerdict::Append));
+        let fenced = ProducerError::InvalidEpoch { producer: PRODUCER, current: 3, got: 2 };
+        assert_eq!(offer(&mut table, batch(2, 0, 5, 10)), Err(fenced), "not even as a duplicate");
+        assert_eq!(offer(&mut table, batch(2, 5, 1, 10)), Err(fenced));
+        assert_eq!(offer(&mut table, batch(3, 0, 5, 10)), duplicate(5, 9));
+        assert_eq!(offer(&mut table, batch(3, 5, 1, 10)), Ok(SequenceVerdict::Append));
+    }
+
+    #[test]
+    fn replay_changes_nothing_that_is_known() {
+        let batches: Vec<_> = (0..9).map(|i| batch(i / 5, i32::from(i % 5), 1, i64::from(i))).collect();
+        let table = appended(&batches);
+        let mut replayed = table.clone();
+        batches.iter().for_each(|b| replayed.apply(&b.header()));
+        assert_eq!(replayed, table);
+    }
+
+    #[test]
+    fn a_snapshot_and_the_batches_after_it_lead_back() {
+        // The epoch rises at offset 4.
+        let batches: Vec<_> = (0..8).map(|i| batch(i / 4, i32::from(i % 4), 1, i64::from(i))).collect();
+        let table = appended(&batches);
+        for offset in 0..=8 {
+            let mut snapshot = table.snapshot_below(Offset(offset));
+            assert_eq!(snapshot.get(PRODUCER), appended(&batches[..offset as usize]).get(PRODUCER));
+            batches[offset as usize..].iter().for_each(|b| snapshot.apply(&b.header()));
+            assert_eq!(snapshot.check(&batch(1, 4, 1, 8).header()), Ok(SequenceVerdict::Append));
+            assert_eq!(snapshot.check(&batches[7].header()), duplicate(7, 7));
+            assert_eq!(snapshot.get(PRODUCER).map(ProducerEntry::last_sequence), Some(3));
+        }
+    }
+
+    #[test]
+    fn the_silent_are_forgotten_by_their_records_time() {
+        let mut table = appended(&[batch(0, 0, 1, 0)]);
+        assert_eq!(table.expire(WallMs(1_000 + 499), 500), 0);
+        assert_eq!(table.expire(WallMs(0), 500), 0);
+        assert_eq!(table.expire(WallMs(1_000 + 500), 500), 1);
+        assert_eq!(offer(&mut table, batch(0, 77, 1, 1)), Ok(SequenceVerdict::Append));
+    }
+
+    #[test]
+    fn a_full_table_forgets_whoever_wrote_longest_ago() {
+        let mut table = ProducerTable::new();
+        let of = |producer: i64, sequence, base| Batch { producer, ..batch(0, sequence, 1, base) };
+        let evicted = PRODUCERS_MAX / EVICTED_SHARE;
+        for producer in 0..PRODUCERS_MAX as i64 {
+            table.apply(&of(producer, 0, producer).header());
+        }
+        table.apply(&of(0, 1, 1 << 20).header());
+        table.apply(&of(1 << 30, 0, 1 << 21).header());
+        assert_eq!(table.evicted(), evicted as u64);
+        assert_eq!(table.len(), PRODUCERS_MAX + 1 - evicted);
+        assert!(table.get(0).is_some() && table.get(1 << 30).is_some());
+        assert!(table.get(1).is_none() && table.get(evicted as i64).is_none());
+        assert!(table.get(evicted as i64 + 1).is_some());
+    }
+}

@@ -1,0 +1,79 @@
+//! Tracks sequential reads of a partition's segments.
+//!
+//! A cursor lets the next fetch resume without an index lookup. Cursors also size the read-ahead, and detect data that
+//! is read more than once and is therefore worth caching.
+
+use std::time::Duration;
+
+use base::{Instant, Offset};
+
+/// Maximum number of cursors per partition.
+const CURSORS_MAX: usize = 8;
+
+/// After this long without a disk read, earlier reads no longer make a read count as repeated.
+const READ_HISTORY_TTL: Duration = Duration::from_secs(600);
+
+/// Read-ahead covers what the consumer fetches in this time, because a busy disk can take that long for one read.
+const READ_AHEAD_TIME: Duration = Duration::from_millis(10);
+
+/// Maximum read-ahead, in fetch responses. More would evict the pages of other consumers.
+const READ_AHEAD_RESPONSES_MAX: u128 = 4;
+
+/// A consumer that fetches less often than this gets no read-ahead. The pages would be evicted before its next fetch,
+/// and disk latency is a negligible part of its time.
+const FETCH_INTERVAL_MAX: Duration = Duration::from_secs(2);
+
+/// The position and time at which a read ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReadCursor {
+    pub(crate) offset: Offset,
+    pub(crate) segment: Offset,
+    pub(crate) position: u64,
+    pub(crate) at: Instant,
+}
+
+impl ReadCursor {
+    /// Returns how many responses to read ahead for a consumer that resumes from this cursor at `now`. A consumer with
+    /// a long round trip needs fewer, because the disk has the whole round trip to read each one.
+    pub(crate) fn read_ahead_responses(&self, now: Instant) -> u64 {
+        match now.since(self.at) {
+            interval if interval > FETCH_INTERVAL_MAX => 0,
+            interval => {
+                READ_AHEAD_TIME.as_nanos().div_ceil(interval.as_nanos().max(1)).min(READ_AHEAD_RESPONSES_MAX)
+                    as u64
+            }
+        }
+    }
+}
+
+/// The recent disk reads of one partition. Allocates nothing until the first read.
+#[derive(Default, Debug)]
+pub(crate) struct ReadCursors {
+    /// Ordered from oldest to newest.
+    recent: Vec<ReadCursor>,
+    /// The highest offset that a recent read reached.
+    furthest: Offset,
+    /// Set when data from the OS page cache failed validation. Reads of this partition then bypass that cache.
+    pub(crate) bypass_os_cache: bool,
+}
+
+impl ReadCursors {
+    pub(crate) fn find(&self, offset: Offset) -> Option<ReadCursor> {
+        self.recent.iter().rev().find(|c| c.offset == offset).copied()
+    }
+
+    pub(crate) fn record(&mut self, cursor: ReadCursor) {
+        if !self.is_repeated_read(cursor.offset, cursor.at) {
+            self.furthest = cursor.offset;
+        }
+        if self.recent.len() == CURSORS_MAX {
+            self.recent.remove(0);
+        }
+        self.recent.push(cursor);
+    }
+
+    /// Whether a recent read has already passed `offset`.
+    pub(crate) fn is_repeated_read(&self, offset: Offset, now: Instant) -> bool {
+        offset < self.furthest && self.recent.last().is_some_and(|last| now.since(last.at) < READ_HISTORY_TTL)
+    }
+}

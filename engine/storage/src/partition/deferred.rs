@@ -1,0 +1,170 @@
+//! The segment ranges whose bytes are still in journal files.
+
+use std::ops::Range;
+
+use base::Offset;
+use base::io::BLOCK;
+use zerocopy::byteorder::big_endian::U64;
+use zerocopy::{FromBytes, IntoBytes};
+
+use crate::log::Segments;
+
+const BLOCK_BYTES: u64 = BLOCK as u64;
+
+/// A segment with this many ranges starts no further one, which bounds memory and the size of checkpoints.
+const RANGES_PER_SEGMENT_MAX: usize = 256;
+
+/// The location of a batch in a core's journal. Later batches have higher addresses.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct JournalAddress {
+    /// The incarnation of the journal file.
+    pub incarnation: u64,
+    /// The position of the batch's first byte in that file.
+    pub position: u64,
+}
+
+/// Whole blocks of a segment that have not been written to its file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DeferredRange {
+    /// The base offset of the segment.
+    pub segment: Offset,
+    /// The position of the first block.
+    pub start: u64,
+    /// The position after the last block.
+    pub end: u64,
+    /// No batch of the range has a lower address.
+    pub first: JournalAddress,
+    /// No batch of the range has a higher address.
+    pub last: JournalAddress,
+}
+
+/// A partition's deferred ranges, in log order. None is empty.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct DeferredRanges(Vec<DeferredRange>);
+
+impl DeferredRanges {
+    /// All ranges.
+    #[must_use]
+    pub fn as_slice(&self) -> &[DeferredRange] {
+        &self.0
+    }
+
+    /// Whether the segment files are complete.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The total size of the ranges.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.0.iter().map(|range| range.end - range.start).sum()
+    }
+
+    /// The ranges of a segment that overlap `positions`.
+    #[must_use]
+    pub fn overlapping(&self, segment: Offset, positions: Range<u64>) -> &[DeferredRange] {
+        let rest = &self.0[self.0.partition_point(|r| (r.segment, r.end) <= (segment, positions.start))..];
+        &rest[..rest.partition_point(|r| (r.segment, r.start) < (segment, positions.end))]
+    }
+
+    /// The parts of `positions` that are in the segment's file.
+    pub(crate) fn written_parts(&self, segment: Offset, positions: Range<u64>) -> Vec<Range<u64>> {
+        let (mut parts, mut at) = (Vec::new(), positions.start);
+        for range in self.overlapping(segment, positions.clone()) {
+            parts.push(at..range.start);
+            at = range.end;
+        }
+        parts.push(at..positions.end);
+        parts.retain(|part| !part.is_empty());
+        parts
+    }
+
+    /// The ranges that begin in the same journal file as the first one.
+    pub(crate) fn in_oldest_file(&self) -> &[DeferredRange] {
+        self.0.chunk_by(|a, b| a.first.incarnation == b.first.incarnation).next().unwrap_or_default()
+    }
+
+    /// Whether `segment` may get another range.
+    pub(crate) fn has_capacity(&self, segment: Offset) -> bool {
+        self.overlapping(segment, 0..u64::MAX).len() < RANGES_PER_SEGMENT_MAX
+    }
+
+    pub(crate) fn push(&mut self, range: DeferredRange) {
+        assert!(self.may_append(&range), "invalid deferred range {range:?}");
+        self.0.push(range);
+    }
+
+    fn may_append(&self, range: &DeferredRange) -> bool {
+        range.start < range.end
+            && (range.start | range.end).is_multiple_of(BLOCK_BYTES)
+            && range.first <= range.last
+            && self.0.last().is_none_or(|last| (last.segment, last.end) <= (range.segment, range.start))
+    }
+
+    /// Extends the last range to position `end` and the batch at `last`.
+    pub(crate) fn extend(&mut self, end: u64, last: JournalAddress) {
+        let range = self.0.last_mut().expect("only an existing range is extended");
+        (range.end, range.last) = (end, last);
+    }
+
+    /// Records that the first range is written up to `start`, and that its remainder begins at `first`.
+    pub(crate) fn advance(&mut self, start: u64, first: JournalAddress) {
+        (self.0[0].start, self.0[0].first) = (start, first);
+        if start >= self.0[0].end {
+            self.0.remove(0);
+        }
+    }
+
+    /// Drops the ranges of the segments with these base offsets.
+    pub(crate) fn remove_segments(&mut self, bases: Range<Offset>) {
+        self.0.retain(|range| !bases.contains(&range.segment));
+    }
+
+    /// Drops the ranges that precede `segments`, and returns their size in bytes.
+    pub(crate) fn remove_expired(&mut self, segments: &Segments) -> u64 {
+        let Some(first) = segments.iter().next() else { return 0 };
+        let expired = self.0.partition_point(|range| range.segment < first.base);
+        self.0.drain(..expired).map(|range| range.end - range.start).sum()
+    }
+
+    /// Restricts the ranges to the whole blocks of `segments`, which may have been truncated.
+    pub(crate) fn clip(&mut self, segments: &Segments) {
+        self.0.retain_mut(|range| {
+            let segment = segments.find(range.segment).filter(|segment| segment.base == range.segment);
+            let bytes = segment.map_or(0, |segment| u64::from(segment.bytes));
+            range.end = range.end.min(bytes / BLOCK_BYTES * BLOCK_BYTES);
+            range.start < range.end
+        });
+    }
+
+    /// Appends a 4-byte count and seven 8-byte integers per range, in the order of their declaration.
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend((self.0.len() as u32).to_be_bytes());
+        for &DeferredRange { segment, start, end, first, last } in &self.0 {
+            out.extend([segment.0 as u64, start, end].map(U64::new).as_bytes());
+            for address in [first, last] {
+                out.extend([address.incarnation, address.position].map(U64::new).as_bytes());
+            }
+        }
+    }
+
+    /// Decodes ranges from the start of `bytes` and returns them with their encoded length. `None` if invalid.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<(DeferredRanges, usize)> {
+        let (count, rest) = bytes.split_first_chunk()?;
+        let count = u32::from_be_bytes(*count) as usize;
+        let (records, rest) = <[[U64; 7]]>::ref_from_prefix_with_elems(rest, count).ok()?;
+        let mut ranges = DeferredRanges::default();
+        for record in records {
+            let [segment, start, end, first_file, first_at, last_file, last_at] = record.map(U64::get);
+            let first = JournalAddress { incarnation: first_file, position: first_at };
+            let last = JournalAddress { incarnation: last_file, position: last_at };
+            let range = DeferredRange { segment: Offset(segment as i64), start, end, first, last };
+            if !ranges.may_append(&range) {
+                return None;
+            }
+            ranges.0.push(range);
+        }
+        Some((ranges, bytes.len() - rest.len()))
+    }
+}

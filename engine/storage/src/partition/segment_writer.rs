@@ -1,0 +1,64 @@
+//! The write state of a partition's active segment.
+
+use std::rc::Weak;
+
+use base::Offset;
+use base::io::Disk;
+
+use crate::log::IndexTail;
+
+/// Tracks how much of the active segment is allocated, written and flushed.
+pub(crate) struct ActiveSegment<D: Disk> {
+    /// The number of bytes in full blocks, whether written or deferred.
+    pub(crate) aligned: u64,
+    /// The partial last block, also called the open block: the bytes after `aligned`.
+    pub(crate) open: Vec<u8>,
+    /// Whether the files have their exact length and include the partial last block.
+    pub(crate) sealed: bool,
+    pub(crate) index: IndexTail,
+    /// The log file, if it is open. It may be closed whenever no write is in progress.
+    pub(crate) file: Weak<D::File>,
+    /// The file has been opened before, so it exists and `allocated` and `reserved` are valid.
+    pub(crate) opened: bool,
+    /// The file size that preallocation has requested, in bytes.
+    pub(crate) allocated: u64,
+    /// The file size that is known to be allocated, in bytes. Extents must lie below this size.
+    pub(crate) reserved: u64,
+    /// The length of the file's prefix that held flushed data before this segment. It is overwritten in place.
+    pub(crate) recycled_bytes: u64,
+    /// The segment's directory entries are durable, so an extent may refer to the segment.
+    pub(crate) directory_synced: bool,
+    /// The number of bytes, in full blocks, that a successful flush covers.
+    pub(crate) flushed: u64,
+    /// The value that `flushed` takes when the current checkpoint's flush succeeds.
+    pub(crate) flushing: u64,
+    /// The segment's size after the last deferral. Until it changes, deferred batches cover the open block.
+    pub(crate) deferred_to: u64,
+}
+
+impl<D: Disk> ActiveSegment<D> {
+    /// Creates the state of an empty segment with base offset `base`.
+    pub(crate) fn new(base: Offset) -> Self {
+        let index = IndexTail::new(base);
+        ActiveSegment {
+            aligned: 0,
+            open: Vec::new(),
+            sealed: true,
+            index,
+            file: Weak::new(),
+            opened: false,
+            allocated: 0,
+            reserved: 0,
+            recycled_bytes: 0,
+            directory_synced: false,
+            flushed: 0,
+            flushing: 0,
+            deferred_to: 0,
+        }
+    }
+
+    /// Returns the segment's size in bytes, which is also the position of the next batch.
+    pub(crate) fn size(&self) -> u64 {
+        self.aligned + self.open.len() as u64
+    }
+}

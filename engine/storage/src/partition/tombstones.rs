@@ -1,0 +1,68 @@
+//! Keeps replicas consistent although each removes tombstones and transaction markers on its own.
+//!
+//! A replica that holds a record and never receives its tombstone or marker serves deleted or aborted data. Two rules
+//! prevent that:
+//!
+//! 1. A leader removes only tombstones and markers that all its followers have, whether or not they are in the ISR.
+//! 2. Rule 1 does not cover removals made while the leader was a follower, or a follower that lost data. So a follower
+//!    that finds offsets missing where the leader may have removed some discards its log and copies it again. Rule 1
+//!    lets that copy finish. The leader first verifies its own log, because the follower may hold the only intact copy
+//!    of some records.
+//!
+//! Nothing here is persisted. After a restart every field has its most cautious value.
+
+use base::{LeaderEpoch, Offset};
+
+/// One replica's record of which tombstones and transaction markers were removed or may be removed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TombstoneGuard {
+    /// The log has every tombstone and marker from this offset on.
+    complete_from: Offset,
+    /// A leader epoch and the lowest log end offset of all followers. Valid only while this broker leads in that epoch.
+    replicated: (LeaderEpoch, Offset),
+    /// The whole log was copied from the leader of this epoch.
+    source: Option<LeaderEpoch>,
+}
+
+impl TombstoneGuard {
+    /// Creates the guard for a log that ends at `log_end` and whose history is unknown.
+    pub(crate) fn new(log_end: Offset) -> TombstoneGuard {
+        TombstoneGuard { complete_from: log_end, replicated: (LeaderEpoch(-1), Offset::ZERO), source: None }
+    }
+
+    /// Returns the guard for the same log after a truncation or an adopted segment moved its end.
+    pub(crate) fn moved(self, old_end: Offset, new_end: Offset) -> TombstoneGuard {
+        // After a truncation the log needs offsets that the leader no longer holds back for it.
+        TombstoneGuard { source: self.source.filter(|_| new_end >= old_end), ..TombstoneGuard::new(new_end) }
+    }
+
+    /// Whether the log has every tombstone and marker from `offset` on.
+    pub(crate) fn is_complete_from(&self, offset: Offset) -> bool {
+        offset >= self.complete_from
+    }
+
+    /// The leader of `epoch` may remove tombstones and markers below this offset.
+    pub(crate) fn replicated_end(&self, epoch: LeaderEpoch) -> Offset {
+        if self.replicated.0 == epoch { self.replicated.1 } else { Offset::ZERO }
+    }
+
+    /// Whether the whole log was copied from the leader of `epoch`.
+    pub(crate) fn is_copied_from(&self, epoch: LeaderEpoch) -> bool {
+        self.source == Some(epoch)
+    }
+
+    /// Records that tombstones or markers below `end` may be missing.
+    pub(crate) fn note_removed(&mut self, end: Offset) {
+        self.complete_from = self.complete_from.max(end);
+    }
+
+    /// Records that all followers of the leader of `epoch` have the log below `end`.
+    pub(crate) fn note_replicated(&mut self, epoch: LeaderEpoch, end: Offset) {
+        self.replicated = (epoch, end);
+    }
+
+    /// Records that the log is empty, so that all its future records come from the leader of `epoch`.
+    pub(crate) fn note_empty(&mut self, epoch: LeaderEpoch) {
+        self.source = Some(epoch);
+    }
+}

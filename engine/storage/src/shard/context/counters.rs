@@ -1,0 +1,161 @@
+//! The counters and gauges of a shard.
+
+use base::Offset;
+
+/// The offsets and size of one partition's log, and its append counters since the shard was opened.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LogStats {
+    /// The first offset that can be read.
+    pub start: Offset,
+    /// The high watermark: the offset of the next record that readers will see.
+    pub end: Offset,
+    /// The size of the log, including bytes not yet written to segments.
+    pub bytes: u64,
+    /// Bytes of batches appended.
+    pub bytes_in: u64,
+    /// Records appended.
+    pub records_in: u64,
+}
+
+/// A shard's counters since it was opened, and its current resource usage.
+#[derive(Clone, Debug, Default)]
+pub struct ShardStats {
+    /// Partitions hosted.
+    pub partitions: u64,
+    /// Batches appended.
+    pub batches: u64,
+    /// Records appended.
+    pub records: u64,
+    /// Bytes of batches appended.
+    pub bytes_in: u64,
+    /// Bytes of batches returned to fetches.
+    pub bytes_out: u64,
+    /// The part of `bytes_out` that was read from segments instead of memory.
+    pub bytes_read_cold: u64,
+    /// Group commits.
+    pub commits: u64,
+    /// Journal frames submitted while another was still in flight.
+    pub commits_overlapped: u64,
+    /// Group commits that were flushed.
+    pub flushes: u64,
+    /// Bytes written to the journal.
+    pub journal_bytes: u64,
+    /// Group commits in the relaxed lane.
+    pub relaxed_commits: u64,
+    /// Bytes written to the relaxed lane.
+    pub relaxed_bytes: u64,
+    /// Flushes of the relaxed lane.
+    pub relaxed_flushes: u64,
+    /// Bytes of the relaxed lane that those flushes covered.
+    pub relaxed_bytes_flushed: u64,
+    /// Moves of a partition from one journal lane to the other.
+    pub lane_changes: u64,
+    /// Bytes of segments that are currently stored only in journal files.
+    pub backlog_bytes: u64,
+    /// The current size of the journal files that the backlog keeps in addition to the ring.
+    pub backlog_file_bytes: u64,
+    /// Segment writes that were not deferred because the backlog had reached a nonzero limit.
+    pub backlog_limit_hits: u64,
+    /// Bytes added to the backlog.
+    pub backlog_bytes_deferred: u64,
+    /// Bytes read from the backlog, excluding backfill.
+    pub backlog_bytes_read: u64,
+    /// Bytes copied from the backlog to segments.
+    pub backlog_bytes_backfilled: u64,
+    /// Bytes of the backlog that retention deleted before they were copied.
+    pub backlog_bytes_skipped: u64,
+    /// Maps of journal files that were missing or corrupt, and were rebuilt from the frames.
+    pub backlog_maps_rebuilt: u64,
+    /// Batches whose full blocks were written directly to their segments.
+    pub extents: u64,
+    /// Bytes written to segments.
+    pub segment_bytes: u64,
+    /// Segment files that are open now.
+    pub files_open: u64,
+    /// Segment files opened.
+    pub files_opened: u64,
+    /// Idle segment files closed to stay within the open file limit. They are reopened on demand.
+    pub files_closed: u64,
+    /// Checkpoints taken.
+    pub checkpoints: u64,
+    /// Appends that had to wait for memory, which applied backpressure to the connection.
+    pub appends_waited: u64,
+    /// Duplicate batches from idempotent producers that were acknowledged with their original offset.
+    pub duplicates: u64,
+    /// Compaction rounds completed.
+    pub compactions: u64,
+    /// Bytes of segments that compaction has read.
+    pub compaction_bytes_read: u64,
+    /// Bytes of segments that compaction has written.
+    pub compaction_bytes_written: u64,
+    /// Records removed by compaction.
+    pub compaction_records_dropped: u64,
+    /// Compaction rounds that failed.
+    pub compaction_errors: u64,
+    /// The highest dirty ratio of any compacted log at the cleaner's last check, in percent.
+    pub compaction_dirty_percent_max: u64,
+    /// Partitions that the cleaner skips because of a recent failure or corruption.
+    pub compaction_uncleanable_partitions: u64,
+    /// Segments rolled because of their size or age.
+    pub segments_rolled: u64,
+    /// Segments copied from a leader as whole files.
+    pub segments_adopted: u64,
+    /// Segments dropped by retention.
+    pub segments_dropped: u64,
+    /// Bytes of deleted files whose disk space has not been released yet.
+    pub deleted_bytes: u64,
+    /// Bytes of deleted segment files kept for reuse.
+    pub reusable_bytes: u64,
+    /// Operations on segments that failed.
+    pub segment_errors: u64,
+    /// Reads of segments that failed.
+    pub read_errors: u64,
+    /// Extra reads issued after a read error to find the unreadable blocks.
+    pub read_probes: u64,
+    /// Corrupt segment ranges that are currently quarantined.
+    pub corrupt_ranges: u64,
+    /// The total size of the quarantined ranges.
+    pub corrupt_bytes: u64,
+    /// The entries in `set-aside/`. Only the first shard of a log directory counts them.
+    pub set_aside_entries: u64,
+    /// The total size of those entries.
+    pub set_aside_bytes: u64,
+    /// Partitions that are read-only because journal recovery found records missing.
+    pub partitions_quarantined: u64,
+    /// 1 while the core's journal cannot be written.
+    pub offline: u64,
+    /// Journal files that failed. Their in-flight frames were rewritten to other files.
+    pub journals_failed: u64,
+    /// Checkpoints that failed. Each is retried.
+    pub checkpoints_failed: u64,
+    /// Partitions that reject appends because an operation on one of their files failed.
+    pub partitions_offline: u64,
+    /// Corrupt ranges found by readers and the scrubber.
+    pub corruptions_found: u64,
+    /// Corrupt or persistently unreadable ranges skipped while loading coordinator state.
+    pub load_ranges_skipped: u64,
+    /// The number of offsets skipped while loading coordinator state.
+    pub load_offsets_skipped: u64,
+    /// Bytes of corrupt ranges repaired from another replica.
+    pub repaired_bytes: u64,
+    /// Appends refused for lack of space on the disk.
+    pub appends_no_space: u64,
+    /// Operations that the disk refused for lack of space.
+    pub no_space_errors: u64,
+    /// Free disk space at the last check.
+    pub disk_bytes_free: u64,
+    /// The free space below which produce requests are rejected.
+    pub disk_bytes_floor: u64,
+    /// 0 if there is enough space, 1 if produce requests are or were recently rejected, 2 if offset commits are too.
+    pub disk_level: u64,
+    /// The size of the ballast file. Only core 0 reports it.
+    pub ballast_bytes: u64,
+    /// Bytes of journal not yet covered by a checkpoint.
+    pub journal_bytes_used: u64,
+    /// Bytes acknowledged and not yet in a segment.
+    pub unwritten_bytes: u64,
+    /// The size of the buffer pool.
+    pub pool_bytes: u64,
+    /// The free bytes in the buffer pool.
+    pub pool_bytes_free: u64,
+}

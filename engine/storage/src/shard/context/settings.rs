@@ -1,0 +1,109 @@
+//! The inputs for building a shard: its settings and its checkpointed state.
+
+use std::time::Duration;
+
+use base::CoreId;
+use base::io::IO_BYTES_MAX;
+
+use crate::partition::assignment::HostedPartition;
+use crate::partition::stored::PartitionState;
+use crate::shard::disk::space::admission::SpaceLimits;
+use crate::shard::disk::space::turns::SpaceTurns;
+
+/// Limits and tuning parameters for one core's storage.
+#[derive(Clone, Debug)]
+pub struct ShardSettings {
+    /// The size of each journal file that is added as load grows.
+    pub journal_bytes: u64,
+    /// The size of the first journal file, which is preallocated before the shard serves requests.
+    pub journal_bytes_first: u64,
+    /// The maximum number of journal files per lane, excluding those that the backlog retains.
+    pub journal_files: usize,
+    /// The most bytes that may stay in journal files instead of being copied to segments. With `None` there is no limit,
+    /// and a clean shutdown leaves the backlog in place.
+    pub backlog_bytes_max: Option<u64>,
+    /// Whether data read repeatedly from a slow disk is kept in the page cache (`memory.page_cache_reads`).
+    pub caches_reads: bool,
+    /// While a frame is in flight, the open frame is sealed only once it holds this many bytes.
+    pub frame_bytes_early: usize,
+    /// A durable topic's batch is written directly to its segment if its whole blocks total at least this many bytes.
+    pub extent_bytes_min: usize,
+    /// Replaces `extent_bytes_min` in a reused segment file, where an extent needs no separate flush.
+    pub extent_bytes_min_reused: usize,
+    /// How long a relaxed partition stays in the durable lane after a transactional batch or marker.
+    pub durable_after_transaction: Duration,
+    /// Deleted segment files smaller than this are not kept for reuse.
+    pub reuse_bytes_min: u64,
+    /// Closed segments smaller than this are replicated through the follower's journal instead of as a segment copy.
+    pub adopted_bytes_min: u32,
+    /// The initial `producer.id.expiration.ms`. See `Retention::set_producer_expiration`.
+    pub producer_expiration_ms: u64,
+    /// The initial `log.retention.check.interval.ms`. See `Retention::set_retention_check_interval`.
+    pub retention_check_interval_ms: u64,
+    /// Serve reads only: appends, deletions and retention are disabled.
+    pub read_only: bool,
+    /// The initial read rate limit of the segment scrubber; 0 disables scrubbing. See `Scrubber::set_scrub_limits`.
+    pub scrub_bytes_per_second: u64,
+    /// The minimum time between the starts of two scrub passes.
+    pub scrub_interval_ms: u64,
+    /// The initial free-space limits. See `SpaceMonitor::set_space_limits`.
+    pub space: SpaceLimits,
+    /// Shared by all shards of the data directory.
+    pub space_turns: SpaceTurns,
+    /// Whether the wall clock is synchronized externally, for example by NTP, and can be trusted after downtime.
+    pub clock_synchronised: bool,
+}
+
+/// Below this size, an extent's extra write and flush cost more than writing the bytes twice. In measurements, 160 KiB
+/// batches benefit and 64 KiB batches do not.
+const EXTENT_BYTES_MIN: usize = IO_BYTES_MAX / 2;
+
+/// Below this size, an extent's extra write alone costs more than writing the bytes twice.
+/// With 64 KiB batches, extents give 1.3 to 1.6 times the throughput.
+const EXTENT_BYTES_MIN_REUSED: usize = 40 * 1024;
+
+/// Entering the durable lane holds a partition's appends back for one flush. This time is far longer than a flush, so
+/// non-transactional producers can neither starve a waiting transaction nor cause a lane change for each batch.
+const DURABLE_AFTER_TRANSACTION: Duration = Duration::from_secs(10);
+
+/// The default minimum size for copying a closed segment directly to a follower's files. Adopting the copy takes eight
+/// flushes, and a disk writes about this many bytes in that time.
+pub const ADOPTED_BYTES_MIN: u32 = 512 * 1024;
+
+impl Default for ShardSettings {
+    fn default() -> Self {
+        ShardSettings {
+            journal_bytes: 64 * 1024 * 1024,
+            journal_bytes_first: 8 * 1024 * 1024,
+            journal_files: 4,
+            backlog_bytes_max: Some(2 << 30),
+            caches_reads: true,
+            frame_bytes_early: 256 * 1024,
+            extent_bytes_min: EXTENT_BYTES_MIN,
+            extent_bytes_min_reused: EXTENT_BYTES_MIN_REUSED,
+            durable_after_transaction: DURABLE_AFTER_TRANSACTION,
+            reuse_bytes_min: 1024 * 1024,
+            adopted_bytes_min: ADOPTED_BYTES_MIN,
+            producer_expiration_ms: 86_400_000,
+            retention_check_interval_ms: 300_000,
+            read_only: false,
+            scrub_bytes_per_second: 0,
+            scrub_interval_ms: 0,
+            space: SpaceLimits::default(),
+            space_turns: SpaceTurns::default(),
+            clock_synchronised: true,
+        }
+    }
+}
+
+/// The state of one core as loaded from the checkpoints.
+pub(crate) struct CoreState {
+    pub(crate) core: CoreId,
+    /// The sequence number of the next journal frame. Frames with lower numbers are obsolete.
+    pub(crate) next_sequence: u64,
+    /// The highest incarnation used by any of the core's journal files.
+    pub(crate) incarnation: u64,
+    /// The generation of the newest checkpoint.
+    pub(crate) checkpoint_generation: u64,
+    pub(crate) partitions: Vec<(HostedPartition, PartitionState)>,
+}

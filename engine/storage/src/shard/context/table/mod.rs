@@ -1,0 +1,16 @@
+//! Holds the partitions of one core, indexed by key and by slot.
+//!
+//! Other components borrow the table to work on a partition. A method with a `table` parameter runs under its
+//! caller's borrow; any other method may borrow the table itself.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `state` | The `PartitionTable` type, its state and its invariants |
+//! | `changes` | Tracks which partitions have changed, so that delayed produce and fetch requests can be completed |
+//! | `locks` | The maintenance lock, which gives one task exclusive use of a partition's closed segments |
+//! | `producers` | Bounds the memory used for producer state |
+
+pub(in crate::shard) mod changes;
+pub(in crate::shard) mod locks;
+pub(in crate::shard) mod producers;
+pub(in crate::shard) mod state;

@@ -1,0 +1,313 @@
+//! The [`PartitionTable`] type, its state and its invariants.
+
+use std::cell::{Ref, RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use base::io::{Disk, FileName};
+use base::{LeaderEpoch, PartitionKey};
+use rustc_hash::FxHashMap;
+
+use crate::journal::Lane;
+use crate::log::names::SegmentFile;
+use crate::partition::assignment::Role;
+use crate::partition::hosted::{Partition, SharedSettings};
+use crate::partition::incoming_segment::IncomingSegment;
+use crate::partition::stored::PartitionState;
+use crate::shard::context::counters::LogStats;
+use crate::shard::context::env::ShardEnv;
+use crate::shard::read::fetched::{FetchError, LogBounds};
+
+/// Upper bounds on the producers and open transactions in all of a core's partitions. Removals are not tracked; the
+/// exact numbers are recounted only when a bound reaches its limit.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct ProducerCounts {
+    pub(super) producers: usize,
+    pub(super) open_transactions: usize,
+}
+
+/// Partition changes that have not been reported yet.
+#[derive(Default)]
+pub(crate) struct PartitionChanges {
+    /// The slots of changed partitions, without duplicates.
+    pub(super) slots: Vec<u32>,
+    /// The slots of replicated partitions whose high watermark may need to be journaled, without duplicates.
+    pub(super) high_watermarks: Vec<u32>,
+    /// Partitions that were removed from the shard.
+    pub(super) removed: Vec<PartitionKey>,
+}
+
+pub(crate) fn accepts_segment_copy<D: Disk>(partition: &Partition<D>, epoch: LeaderEpoch) -> bool {
+    partition.role == Role::Follower && partition.leader_epoch == epoch && !partition.lacks_records()
+}
+
+/// Holds the partitions of one core, indexed by key and by slot.
+pub struct PartitionTable<D: Disk> {
+    pub(super) env: Rc<ShardEnv<D>>,
+    pub(super) state: RefCell<Partitions<D>>,
+}
+
+/// The mutable state of the [`PartitionTable`].
+pub(crate) struct Partitions<D: Disk> {
+    /// Partitions by slot. Slots are never reused, so a frame in flight cannot refer to the wrong partition.
+    pub(super) partitions: Vec<Option<Box<Partition<D>>>>,
+    pub(super) by_key: FxHashMap<PartitionKey, u32>,
+    /// Partitions that moved to another core. Their last state stays in this core's checkpoints until the new core's
+    /// checkpoints include them.
+    pub(super) moved_away: BTreeMap<PartitionKey, Option<Box<PartitionState>>>,
+    pub(super) shared: SharedSettings,
+    pub(super) changes: PartitionChanges,
+    pub(super) producer_counts: ProducerCounts,
+    /// Some partition is or was corrupt, quarantined or offline. While false, scans for such partitions are skipped.
+    pub(super) had_unhealthy_partitions: bool,
+    /// The slots of removed partitions still locked by a segment worker, retention or compaction, once per lock.
+    pub(super) locked_removed_slots: Vec<u32>,
+}
+
+impl<D: Disk> PartitionTable<D> {
+    pub(in crate::shard) fn new(env: &Rc<ShardEnv<D>>) -> Rc<Self> {
+        Rc::new(PartitionTable { env: Rc::clone(env), state: RefCell::new(Partitions::new()) })
+    }
+
+    /// Returns a partition's log statistics, or `None` if the shard does not host it.
+    #[must_use]
+    pub fn log_stats(&self, key: PartitionKey) -> Option<LogStats> {
+        let table = self.state.borrow();
+        let partition = table.by_key(key)?;
+        let (bytes_in, records_in) = partition.appended_totals;
+        Some(LogStats {
+            start: partition.offsets.log_start(),
+            end: partition.offsets.high_watermark(),
+            bytes: partition.head.bytes(),
+            bytes_in,
+            records_in,
+        })
+    }
+
+    /// The size of a partition's log in bytes, including batches not yet written to segments. `None` if the shard does
+    /// not host the partition.
+    #[must_use]
+    pub fn log_bytes(&self, key: PartitionKey) -> Option<u64> {
+        self.state.borrow().by_key(key).map(|p| p.head.bytes())
+    }
+
+    /// Borrows a partition hosted by this shard.
+    ///
+    /// # Errors
+    /// [`FetchError::UnknownPartition`].
+    pub(in crate::shard) fn hosted(&self, key: PartitionKey) -> Result<Ref<'_, Partition<D>>, FetchError> {
+        let hosted = Ref::filter_map(self.state.borrow(), |table| table.by_key(key));
+        hosted.map_err(|_| FetchError::UnknownPartition)
+    }
+
+    /// Returns the offsets that currently limit reads of the partition.
+    ///
+    /// # Errors
+    /// The shard does not host the partition. A core that cannot write its journal still serves reads.
+    pub fn bounds(&self, key: PartitionKey) -> Result<LogBounds, FetchError> {
+        self.state.borrow().bounds(key)
+    }
+
+    /// The latest known leader epoch of a partition.
+    #[must_use]
+    pub fn leader_epoch(&self, key: PartitionKey) -> Option<LeaderEpoch> {
+        self.state.borrow().by_key(key).map(|partition| partition.leader_epoch)
+    }
+
+    /// The journal lane that holds a partition's latest entries.
+    #[must_use]
+    pub fn lane(&self, key: PartitionKey) -> Lane {
+        self.state.borrow().by_key(key).map_or(Lane::Durable, |partition| partition.lane)
+    }
+
+    /// Borrows the partitions. The borrow must end before the next await.
+    pub(in crate::shard) fn borrow(&self) -> Ref<'_, Partitions<D>> {
+        self.state.borrow()
+    }
+
+    /// Borrows the partitions mutably. The borrow must end before the next await.
+    pub(in crate::shard) fn borrow_mut(&self) -> RefMut<'_, Partitions<D>> {
+        self.state.borrow_mut()
+    }
+
+    /// Asserts the invariants that hold at every await point.
+    pub(in crate::shard) fn check(&self) {
+        let state = self.state.borrow();
+        assert!(state.by_key.len() <= state.partitions.len(), "every partition must have a slot");
+    }
+
+    /// Asserts the invariants that this component maintains for a partition.
+    pub(in crate::shard) fn check_partition(&self, partition: &Partition<D>) {
+        partition.check();
+        assert!(
+            self.state.borrow().had_unhealthy_partitions || !partition.is_unhealthy(),
+            "{} is unhealthy, but the shard-wide flag is not set",
+            partition.key
+        );
+    }
+}
+
+impl<D: Disk> Partitions<D> {
+    fn new() -> Self {
+        Partitions {
+            partitions: Vec::new(),
+            by_key: FxHashMap::default(),
+            moved_away: BTreeMap::new(),
+            shared: SharedSettings::default(),
+            changes: PartitionChanges::default(),
+            producer_counts: ProducerCounts::default(),
+            had_unhealthy_partitions: false,
+            locked_removed_slots: Vec::new(),
+        }
+    }
+
+    /// The partitions from `slot` on that have batches in frames up to `included` not yet written to a segment.
+    pub(in crate::shard) fn unwritten_partitions(
+        &self,
+        slot: usize,
+        included: u64,
+    ) -> impl Iterator<Item = (usize, &Partition<D>)> {
+        let rest = self.partitions.iter().enumerate().skip(slot);
+        rest.filter_map(move |(slot, p)| {
+            Some((slot, p.as_deref().filter(|p| p.blocks_checkpoint(included))?))
+        })
+    }
+
+    /// Returns the error for a partition that this shard does not host.
+    pub(in crate::shard) fn not_hosted_error(&self, key: PartitionKey) -> FetchError {
+        if self.moved_away.contains_key(&key) { FetchError::Moved } else { FetchError::UnknownPartition }
+    }
+
+    pub(in crate::shard) fn bounds(&self, key: PartitionKey) -> Result<LogBounds, FetchError> {
+        self.by_key(key).map(LogBounds::of).ok_or_else(|| self.not_hosted_error(key))
+    }
+
+    /// The copy's partition, if the copy is still valid and starts at the partition's log end offset.
+    pub(in crate::shard) fn segment_copy_target(&self, copied: &IncomingSegment<D>) -> Option<&Partition<D>> {
+        let (slot, generation, epoch) = copied.started_under;
+        let partition = self.partitions.get(slot as usize)?.as_deref()?;
+        let is_contiguous = partition.log_end() == copied.index.base() && partition.head.active().bytes == 0;
+        (is_contiguous && partition.generation == generation && accepts_segment_copy(partition, epoch))
+            .then_some(partition)
+    }
+
+    pub(in crate::shard) fn schedule_orphan_cleanup(&mut self, key: PartitionKey) {
+        if let Some(partition) = self.slot(key).and_then(|slot| self.partition(slot)) {
+            partition.orphans_deleted = false;
+        }
+    }
+
+    /// A segment file whose contents are uncertain after a failed flush, if there is one.
+    pub(in crate::shard) fn suspect_segment(&self) -> Option<FileName> {
+        let mut suspects = self.partitions.iter().flatten().filter(|p| p.flush_failed);
+        suspects.next().map(|p| p.segment_file(SegmentFile::Log))
+    }
+
+    /// The key of the partition in `slot`, if it is still hosted.
+    pub(in crate::shard) fn key_of(&self, slot: u32) -> Option<PartitionKey> {
+        self.partitions.get(slot as usize)?.as_deref().map(|p| p.key)
+    }
+
+    pub(in crate::shard) fn slot(&self, key: PartitionKey) -> Option<u32> {
+        self.by_key.get(&key).copied()
+    }
+
+    pub(in crate::shard) fn partition(&mut self, slot: u32) -> Option<&mut Partition<D>> {
+        self.partitions.get_mut(slot as usize)?.as_deref_mut()
+    }
+
+    pub(in crate::shard) fn by_key(&self, key: PartitionKey) -> Option<&Partition<D>> {
+        self.partitions.get(self.slot(key)? as usize)?.as_deref()
+    }
+
+    /// Partitions that are corrupt, quarantined or offline.
+    pub(in crate::shard) fn unhealthy_partitions(&self) -> impl Iterator<Item = &Partition<D>> {
+        let candidates = if self.had_unhealthy_partitions { &self.partitions[..] } else { &[] };
+        candidates.iter().flatten().map(|partition| &**partition).filter(|partition| partition.is_unhealthy())
+    }
+
+    pub(in crate::shard) fn insert(&mut self, partition: Partition<D>) -> u32 {
+        let slot = self.partitions.len() as u32;
+        let before = self.by_key.insert(partition.key, slot);
+        assert!(before.is_none(), "partition {} is already hosted", partition.key);
+        let (producers, open) = (partition.producers.len(), partition.producers.open_len());
+        self.had_unhealthy_partitions |= partition.is_unhealthy();
+        self.partitions.push(Some(Box::new(partition)));
+        self.track_new_producers(producers, open);
+        slot
+    }
+
+    /// Prepares the recovered partitions for serving.
+    pub(in crate::shard) fn finish_recovery(&mut self) {
+        for partition in self.partitions.iter_mut().flatten() {
+            partition.finish_recovery();
+            self.had_unhealthy_partitions |= partition.is_unhealthy();
+        }
+    }
+
+    /// All slots in order. The slot of a removed partition is `None`.
+    pub(in crate::shard) fn slots(&self) -> &[Option<Box<Partition<D>>>] {
+        &self.partitions
+    }
+
+    pub(in crate::shard) fn iter(&self) -> impl Iterator<Item = &Partition<D>> {
+        self.partitions.iter().filter_map(Option::as_deref)
+    }
+
+    pub(in crate::shard) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Partition<D>> {
+        self.partitions.iter_mut().filter_map(Option::as_deref_mut)
+    }
+
+    pub(in crate::shard) fn keys(&self) -> impl Iterator<Item = PartitionKey> {
+        self.by_key.keys().copied()
+    }
+
+    /// The number of hosted partitions.
+    pub(in crate::shard) fn count(&self) -> usize {
+        self.by_key.len()
+    }
+
+    /// Removes a partition. Its slot stays locked until the tasks that hold its locks release them.
+    pub(in crate::shard) fn remove(&mut self, key: PartitionKey) -> Option<(u32, Box<Partition<D>>)> {
+        let slot = self.by_key.remove(&key)?;
+        let partition =
+            self.partitions[slot as usize].take().expect("by_key contains only hosted partitions");
+        let locks = usize::from(partition.writing) + usize::from(partition.maintenance_locked);
+        self.locked_removed_slots.extend(std::iter::repeat_n(slot, locks));
+        self.note_removed(key);
+        Some((slot, partition))
+    }
+
+    pub(in crate::shard) fn shared_settings(&mut self) -> &mut SharedSettings {
+        &mut self.shared
+    }
+
+    /// Must be called when a partition becomes corrupt, quarantined or offline.
+    pub(in crate::shard) fn note_unhealthy(&mut self) {
+        self.had_unhealthy_partitions = true;
+    }
+
+    /// Whether the partition has moved to another core.
+    pub(in crate::shard) fn has_moved(&self, key: PartitionKey) -> bool {
+        self.moved_away.contains_key(&key)
+    }
+
+    /// Records a move to another core. Checkpoints keep including `last`, the partition's final state on this core, if
+    /// it is given.
+    pub(in crate::shard) fn note_moved(&mut self, key: PartitionKey, last: Option<Box<PartitionState>>) {
+        self.moved_away.insert(key, last);
+    }
+
+    pub(in crate::shard) fn clear_moved(&mut self, key: PartitionKey) {
+        self.moved_away.remove(&key);
+    }
+
+    /// The last states of moved partitions that checkpoints must still include.
+    pub(in crate::shard) fn moved_states(&self) -> impl Iterator<Item = &PartitionState> {
+        self.moved_away.values().filter_map(Option::as_deref)
+    }
+
+    pub(in crate::shard) fn drop_moved_states(&mut self) {
+        self.moved_away.values_mut().for_each(|last| *last = None);
+    }
+}

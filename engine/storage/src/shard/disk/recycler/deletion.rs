@@ -1,0 +1,147 @@
+//! Deletes files immediately, but reclaims their space gradually.
+//!
+//! Freeing gigabytes at once stalls all other writes to the file system. A large file is therefore renamed to
+//! `cores/<core>/dead-<number>`, which is fast, and then truncated by one step per clock tick. Nothing else refers to
+//! it, and reclamation resumes after a restart. When the disk is nearly full or the broker is idle, the steps run
+//! without pauses.
+//!
+//! A topic's deletion is committed to the metadata log before any of its files is removed, so a crash can leave
+//! orphaned files. The next startup removes them, but only for topics whose deletion is recorded in the metadata. Files
+//! of topics that are merely unknown are kept.
+
+use base::io::{Disk, DiskFault, DiskResult, FileName, Open};
+use base::{Site, TopicId, buggify};
+use rustc_hash::FxHashMap;
+
+use super::deleted_files::RECLAIM_STEP_BYTES;
+use super::state::FileRecycler;
+
+impl<D: Disk> FileRecycler<D> {
+    /// Deletes a file. Its name is gone on return, but its space may be reclaimed later.
+    pub(in crate::shard) async fn delete_file(&self, name: &FileName, bytes: u64) -> DiskResult<()> {
+        let disk = &self.env.disk;
+        if bytes <= RECLAIM_STEP_BYTES && !buggify(Site::CutSmallFiles) {
+            return disk.remove(name).await;
+        }
+        if let Some(dead) = self.rename_for_deletion(name).await? {
+            self.queue_for_deletion(dead, bytes);
+        }
+        Ok(())
+    }
+
+    /// Renames a file to `dead-<number>` and returns the new name, or `None` if it had to be removed instead.
+    pub(super) async fn rename_for_deletion(&self, name: &FileName) -> DiskResult<Option<FileName>> {
+        let disk = &self.env.disk;
+        let dead = self.state.borrow_mut().deleted_files.next_name(self.env.core);
+        match disk.rename(name, &dead).await {
+            // The disk is too full even for a new directory entry.
+            Err(error) if error.fault == DiskFault::NoSpace => disk.remove(name).await.map(|()| None),
+            renamed => renamed.map(|()| Some(dead)),
+        }
+    }
+
+    /// Queues an unused file in the core's directory for gradual deletion under its current name.
+    pub(super) fn queue_for_deletion(&self, name: FileName, bytes: u64) {
+        self.state.borrow_mut().deleted_files.push(name, bytes);
+        self.env.signals.deleted.notify();
+    }
+
+    /// Deletes a directory and the files in it.
+    pub(in crate::shard) async fn delete_dir(&self, dir: &FileName) -> DiskResult<()> {
+        for entry in self.env.disk.list(dir).await? {
+            self.delete_file(&entry.name, entry.len).await?;
+        }
+        self.env.disk.remove(dir).await
+    }
+
+    /// Removes a deleted topic's directory if it is empty, which is the case for the last core to finish.
+    pub(in crate::shard) async fn remove_topic_dir(&self, topic: TopicId) -> DiskResult<()> {
+        let dir = FileName::topic_dir(topic);
+        if self.env.disk.list(&dir).await?.is_empty() {
+            self.env.disk.remove(&dir).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the files that an earlier run left for these deleted topics. No shard may be hosting them.
+    ///
+    /// # Errors
+    /// Returns any disk error. The next startup retries.
+    pub async fn remove_deleted_topics(&self, deleted: &[TopicId]) -> DiskResult<()> {
+        if deleted.is_empty() || self.env.settings().read_only {
+            return Ok(());
+        }
+        let deleted: FxHashMap<FileName, TopicId> =
+            deleted.iter().map(|&topic| (FileName::topic_dir(topic), topic)).collect();
+        let mut orphaned = self.env.disk.list(&FileName::new("topics")).await?;
+        orphaned.retain(|entry| entry.is_dir && deleted.contains_key(&entry.name));
+        if orphaned.is_empty() {
+            return Ok(());
+        }
+        tracing::info!(topics = orphaned.len(), "removing leftover files of deleted topics");
+        for topic in &orphaned {
+            for partition in self.env.disk.list(&topic.name).await? {
+                if partition.is_dir && partition.name.base().parse::<u32>().is_ok() {
+                    self.delete_dir(&partition.name).await?;
+                }
+            }
+            self.remove_topic_dir(deleted[&topic.name]).await?;
+        }
+        Ok(())
+    }
+
+    /// Sets whether all cores have been free of writes recently. Otherwise deletion is throttled to protect producers.
+    pub fn set_quiet(&self, quiet: bool) {
+        self.state.borrow_mut().deleted_files.quiet = quiet;
+    }
+
+    /// Reclaims the space of deleted files until `Shard::close`.
+    pub(in crate::shard) async fn run_deletions(&self) {
+        loop {
+            let (deleted, ticked) = (self.env.signals.deleted.wait(), self.env.signals.ticked.wait());
+            if self.health.is_closing() {
+                return;
+            }
+            let (next, unthrottled) = {
+                let mut state = self.state.borrow_mut();
+                (state.deleted_files.next(), state.deleted_files.quiet || self.space.is_low_on_space())
+            };
+            let Some((name, bytes, remaining)) = next else {
+                deleted.await;
+                continue;
+            };
+            self.shrink_deleted_file(name, bytes, remaining).await;
+            if !unthrottled {
+                ticked.await;
+            }
+        }
+    }
+
+    /// Truncates a deleted file from `bytes` to `remaining`, or removes it if `remaining` is zero.
+    async fn shrink_deleted_file(&self, name: FileName, bytes: u64, remaining: u64) {
+        let disk = &self.env.disk;
+        let result = async {
+            if remaining == 0 {
+                return disk.remove(&name).await;
+            }
+            let file = disk.open(&name, Open::Existing).await?;
+            disk.truncate(&file, remaining).await
+        };
+        let result = result.await;
+        let deleted_files = &mut self.state.borrow_mut().deleted_files;
+        match result {
+            Ok(()) => {
+                deleted_files.bytes -= bytes - remaining;
+                if remaining > 0 {
+                    deleted_files.files.push_front((name, remaining));
+                }
+            }
+            Err(error) if error.fault == DiskFault::NotFound => deleted_files.bytes -= bytes,
+            Err(error) => {
+                // Continue with the other files. The next startup retries this one.
+                tracing::warn!(core = self.env.core.0, %error, "failed to reclaim the space of a deleted file; will retry at the next startup");
+                deleted_files.bytes -= bytes;
+            }
+        }
+    }
+}

@@ -1,0 +1,301 @@
+//! Replaces a group of segments with their compacted segment, and recovers from a crash during the swap.
+//!
+//! | Step | Action | Recovery after a crash |
+//! |---|---|---|
+//! | 0 | Record the group as closed in both checkpoints. | nothing to do |
+//! | 1 | Record the start of the rewrite in `cores/<core>/swap`. | delete `.cleaned`; keep the old segments |
+//! | 2 | Write and flush the `.cleaned` files and sync their directory. | as for step 1 |
+//! | 3 | Commit the new segment in `swap`. | continue with step 4 |
+//! | 4 | Rename old logs to `.deleted`, move `.cleaned` into place, delete other old files. | finish step 4 |
+//! | 5 | Record the new segment in both checkpoints. | repeat step 4, which changes nothing |
+//! | 6 | Delete the `.deleted` files, then `swap`. | nothing to do |
+//!
+//! From step 3 on, failed operations are retried until they succeed. Both the old and the new segments are valid, but
+//! neither may be modified while it is uncertain which of them recovery would choose.
+
+use base::io::{Disk, DiskFault, DiskResult, FileName};
+use base::{Bug, CoreId, Offset, PartitionKey, planted};
+use rustc_hash::FxHashMap;
+
+use super::state::Cleaner;
+use crate::log::CorruptRanges;
+use crate::log::cleaner::{SWAP_BYTES_MAX, Swap};
+use crate::log::names::{DELETED_SUFFIX, SegmentFile};
+use crate::partition::assignment::HostedPartition;
+use crate::partition::cursors::ReadCursors;
+use crate::partition::hosted::SwapState;
+use crate::partition::stored::PartitionState;
+use crate::shard::context::env::UNKNOWN_TOPIC;
+use crate::shard::startup::recovery::error::LossPolicy;
+
+/// The files that compaction writes for a segment. Producer snapshots are not rewritten.
+const CLEANED_FILES: [SegmentFile; 3] = [SegmentFile::Log, SegmentFile::Index, SegmentFile::TimeIndex];
+
+/// Both checkpoints must record a new segment before the old files are deleted. Recovery may fall back to the older
+/// checkpoint, which would otherwise describe files that have been replaced.
+pub(crate) const CHECKPOINTS: usize = 2;
+
+/// `cores/<core>/swap`.
+pub(crate) fn swap_file(core: CoreId) -> FileName {
+    FileName::core_dir(core).join("swap")
+}
+
+/// Deletes the `.cleaned` files. The deletion is synced, because nothing refers to them once `swap` is removed.
+pub(crate) async fn remove_cleaned<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
+    let dir = FileName::partition_dir(swap.key);
+    for kind in CLEANED_FILES {
+        disk.remove(&dir.join(kind.cleaned_name(swap.base))).await?;
+    }
+    sync_dir_if_exists(disk, &dir).await
+}
+
+/// Syncs a directory, unless it no longer exists.
+async fn sync_dir_if_exists<D: Disk>(disk: &D, dir: &FileName) -> DiskResult<()> {
+    match disk.sync_dir(dir).await {
+        Err(error) if error.fault == DiskFault::NotFound => Ok(()),
+        synced => synced,
+    }
+}
+
+/// Performs step 4 of the swap, skipping any part that is already done.
+async fn rename_files<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
+    let dir = FileName::partition_dir(swap.key);
+    let entries = disk.list(&dir).await?;
+    // A deleted topic's directory may be gone.
+    if entries.is_empty() {
+        return Ok(());
+    }
+    let exists = |name: &FileName| entries.iter().any(|entry| entry.name == *name);
+    for kind in CLEANED_FILES {
+        let (cleaned, name) = (dir.join(kind.cleaned_name(swap.base)), dir.join(kind.name(swap.base)));
+        if !exists(&cleaned) {
+            continue;
+        }
+        if kind == SegmentFile::Log && exists(&name) {
+            disk.rename(&name, &dir.join(kind.deleted_name(swap.base))).await?;
+        }
+        disk.rename(&cleaned, &name).await?;
+    }
+    for entry in &entries {
+        match SegmentFile::parse(entry.name.base()) {
+            // Compaction removed all aborted records that this index lists.
+            Some((base, SegmentFile::TxnIndex)) if swap.base == base => disk.remove(&entry.name).await?,
+            Some((base, SegmentFile::Log)) if swap.base < base && base < swap.end => {
+                disk.rename(&entry.name, &dir.join(SegmentFile::Log.deleted_name(base))).await?;
+            }
+            Some((base, _)) if swap.base < base && base < swap.end => disk.remove(&entry.name).await?,
+            _ => {}
+        }
+    }
+    disk.sync_dir(&dir).await
+}
+
+/// The `swap` files that recovery found. They must stay in place until a checkpoint holds the recovered states.
+#[derive(Default)]
+pub(crate) struct SwapFiles {
+    pub(crate) finished: Vec<FileName>,
+    pub(crate) corrupt: Vec<FileName>,
+}
+
+/// Finishes or rolls back each core's interrupted swap, and updates the partition states to match.
+///
+/// # Errors
+/// A disk operation failed. Retrying is safe and makes the same decisions.
+pub(crate) async fn recover_swaps<D: Disk>(
+    disk: &D,
+    cores: impl Iterator<Item = CoreId>,
+    states: &mut FxHashMap<PartitionKey, (CoreId, PartitionState)>,
+    policy: LossPolicy,
+    hosted: &[HostedPartition],
+) -> DiskResult<SwapFiles> {
+    let topic_name =
+        |key| hosted.iter().find(|p| p.key == key).map_or(UNKNOWN_TOPIC, |p| p.topic_name.as_str());
+    let mut files = SwapFiles::default();
+    let may_heal = policy != LossPolicy::Refuse;
+    for core in cores {
+        let name = swap_file(core);
+        let decoded = match disk.read_small(&name, SWAP_BYTES_MAX).await {
+            Ok(None) => continue,
+            Ok(Some(bytes)) => Swap::decode(&bytes).map_err(|error| error.to_string()),
+            Err(error) if may_heal && matches!(error.fault, DiskFault::Io | DiskFault::TooLarge) => {
+                Err(error.to_string())
+            }
+            Err(error) => return Err(error),
+        };
+        let swap = match decoded {
+            Ok(swap) => swap,
+            Err(error) if may_heal => {
+                tracing::error!(file = %name, %error, "failed to read the state of an interrupted compaction; keeping the file aside");
+                let mut own: Vec<_> = states.values_mut().filter(|(owner, _)| *owner == core).collect();
+                own.sort_unstable_by_key(|(_, state)| state.key);
+                for (_, state) in own {
+                    quarantine_if_swapping(disk, topic_name(state.key), state).await?;
+                }
+                files.corrupt.push(name);
+                continue;
+            }
+            Err(error) => {
+                tracing::error!(file = %name, %error, "the state file of an interrupted compaction is corrupt; renaming it to damaged-swap");
+                disk.rename(&name, &FileName::core_dir(core).join("damaged-swap")).await?;
+                disk.sync_dir(&FileName::core_dir(core)).await?;
+                continue;
+            }
+        };
+        files.finished.push(name);
+        // The topic was deleted, so there is nothing to finish.
+        let Some((_, state)) = states.get_mut(&swap.key) else { continue };
+        let Some(segment) = swap.segment.as_ref().filter(|_| !planted(Bug::UndoSwap)) else {
+            remove_cleaned(disk, &swap).await?;
+            continue;
+        };
+        // This is false if retention has since deleted the segment and its files.
+        if state.segments.replace(segment, swap.end) {
+            clear_corrupt_ranges(&mut state.corrupt_ranges, &swap);
+            state.aborted.forget(swap.base, swap.end);
+            // The checkpoint may predate the backfill of the replaced segments.
+            state.deferred.remove_segments(swap.base..swap.end);
+            state.gaps = true;
+            rename_files(disk, &swap).await?;
+            tracing::info!(topic = topic_name(swap.key), partition = %swap.key, base = swap.base.0, "finished installing a compacted segment during recovery");
+        }
+        remove_deleted(disk, &swap).await?;
+    }
+    Ok(files)
+}
+
+/// Quarantines a partition whose directory has `.deleted` files from an interrupted swap. From step 4 on, records may
+/// exist only under temporary names, which retention would delete.
+async fn quarantine_if_swapping<D: Disk>(
+    disk: &D,
+    topic: &str,
+    state: &mut PartitionState,
+) -> DiskResult<()> {
+    let entries = disk.list(&FileName::partition_dir(state.key)).await?;
+    if entries.iter().any(|entry| entry.name.base().ends_with(DELETED_SUFFIX)) {
+        tracing::error!(topic, partition = %state.key, "partition quarantined: compaction was interrupted while replacing its segments");
+        state.quarantined = true;
+    }
+    Ok(())
+}
+
+/// Drops the quarantined ranges of the replaced segments. Every batch was valid when it was rewritten, so corruption
+/// found since then affects only the old files.
+fn clear_corrupt_ranges(ranges: &mut CorruptRanges, swap: &Swap) {
+    let starts: Vec<Offset> = ranges.as_slice().iter().map(|range| range.first).collect();
+    for first in starts.into_iter().filter(|first| swap.base <= *first && *first < swap.end) {
+        ranges.remove(first);
+    }
+}
+
+async fn remove_deleted<D: Disk>(disk: &D, swap: &Swap) -> DiskResult<()> {
+    let dir = FileName::partition_dir(swap.key);
+    for entry in disk.list(&dir).await? {
+        if entry.name.base().ends_with(DELETED_SUFFIX) {
+            disk.remove(&entry.name).await?;
+        }
+    }
+    sync_dir_if_exists(disk, &dir).await
+}
+
+impl<D: Disk> Cleaner<D> {
+    /// Persists the state of the swap in the core's `swap` file.
+    pub(super) async fn store_swap(&self, swap: &Swap) -> DiskResult<()> {
+        self.env.disk.replace(&swap_file(self.env.core), swap.encode()).await
+    }
+
+    /// Durably deletes the core's `swap` file.
+    pub(in crate::shard) async fn remove_swap_file(&self) -> DiskResult<()> {
+        self.env.disk.remove(&swap_file(self.env.core)).await?;
+        self.env.disk.sync_dir(&FileName::core_dir(self.env.core)).await
+    }
+
+    /// Performs steps 3 to 6 of a swap whose new files are durable. Returns false if the shard stops first, in which
+    /// case recovery finishes the swap.
+    ///
+    /// `cleaned`, if given, becomes the first dirty offset. It changes together with the segment, so that a checkpoint
+    /// has both or neither. Otherwise a superseded record might never be considered for removal again.
+    pub(super) async fn swap_segments(&self, slot: u32, swap: &Swap, cleaned: Option<Offset>) -> bool {
+        while let Err(error) = self.store_swap(swap).await {
+            tracing::warn!(topic = %self.env.topic_name(swap.key), partition = %swap.key, %error, "failed to write the compaction state file; retrying");
+            if !self.wait_to_retry_swap(slot).await {
+                return false;
+            }
+        }
+        self.set_swap_state(slot, SwapState::InProgress);
+        while let Err(error) = rename_files(&self.env.disk, swap).await {
+            tracing::error!(topic = %self.env.topic_name(swap.key), partition = %swap.key, %error, "failed to rename compacted segment files; disk reads of this partition fail until a retry succeeds");
+            self.set_swap_state(slot, SwapState::Failed);
+            if !self.wait_to_retry_swap(slot).await {
+                return false;
+            }
+        }
+        {
+            let mut table = self.table.borrow_mut();
+            self.files.require_full_sync();
+            self.segment_reader.invalidate_read_caches(swap.key);
+            let Some(partition) = table.partition(slot) else { return false };
+            let segment = swap.segment.as_ref().expect("a committed swap has a segment");
+            // Records removed by compaction must not be served from memory either.
+            partition.tail.evict_below(swap.end);
+            // The cursors are positions in the replaced files.
+            partition.cursors = ReadCursors::default();
+            clear_corrupt_ranges(&mut partition.corrupt_ranges, swap);
+            partition.aborted.forget(swap.base, swap.end);
+            for segments in [&mut partition.written, &mut partition.head] {
+                assert!(
+                    segments.replace(segment, swap.end),
+                    "{}: segments changed during compaction",
+                    swap.key
+                );
+            }
+            partition.forget_compacted_aborts();
+            partition.cleaned = partition.cleaned.max(cleaned.unwrap_or(Offset::ZERO));
+        }
+        self.set_swap_state(slot, SwapState::Idle);
+        for _ in 0..CHECKPOINTS {
+            while !matches!(self.checkpointer.take_checkpoint().await, Ok(true)) {
+                if !self.wait_to_retry_swap(slot).await {
+                    return false;
+                }
+            }
+        }
+        if let Err(error) = self.remove_replaced_segments(swap).await {
+            // The files remain until the partition's directory is cleaned up after the next start.
+            tracing::warn!(topic = %self.env.topic_name(swap.key), partition = %swap.key, %error, "failed to delete old segment files after compaction; they remain until the next restart");
+        }
+        true
+    }
+
+    fn set_swap_state(&self, slot: u32, swap: SwapState) {
+        let mut table = self.table.borrow_mut();
+        if let Some(partition) = table.partition(slot) {
+            partition.swap = swap;
+            partition.revision += 1;
+        }
+        drop(table);
+        self.env.signals.files.notify();
+    }
+
+    /// Waits for the next tick. Returns false if the shard is stopping or the partition is gone.
+    async fn wait_to_retry_swap(&self, slot: u32) -> bool {
+        self.env.signals.ticked.wait().await;
+        !self.health.is_stopping() && self.table.borrow().key_of(slot).is_some()
+    }
+
+    async fn remove_replaced_segments(&self, swap: &Swap) -> DiskResult<()> {
+        let dir = FileName::partition_dir(swap.key);
+        for entry in self.env.disk.list(&dir).await? {
+            if entry.name.base().ends_with(DELETED_SUFFIX) {
+                self.recycler
+                    .delete_or_keep_for_reuse(
+                        swap.key,
+                        &entry.name,
+                        entry.len,
+                        self.recycler.reuse_window(swap.key),
+                    )
+                    .await?;
+            }
+        }
+        sync_dir_if_exists(&self.env.disk, &dir).await
+    }
+}

@@ -1,0 +1,11 @@
+//! Background work on closed segments.
+//!
+//! | Module | Component | Purpose |
+//! |---|---|---|
+//! | `cleaner` | `Cleaner` | Compacts the closed segments of topics with `cleanup.policy=compact` |
+//! | `retention` | `Retention` | Advances log start offsets and deletes old segments, by time, by size or on request |
+//! | `scrubber` | `Scrubber` | Searches segments for corruption in the background, and repairs it with data from other replicas |
+
+pub(super) mod cleaner;
+pub(super) mod retention;
+pub(super) mod scrubber;

@@ -1,0 +1,172 @@
+//! Retention: advances the log start offset and deletes expired segments.
+
+use base::io::{Disk, DiskResult, FileName};
+use base::{Bug, Now, Offset, PartitionKey, WallMs, planted};
+
+use super::state::Retention;
+use crate::log::names::{CLEANED_SUFFIX, COPIED_SUFFIX, DELETED_SUFFIX, SegmentFile};
+use crate::log::retention::{self, RetentionLimits};
+
+impl<D: Disk> Retention<D> {
+    /// Applies `retention.ms` and `retention.bytes` to every partition. Call it every
+    /// `log.retention.check.interval.ms`.
+    pub async fn apply_retention(&self, now: Now) {
+        self.clock.set_now(now);
+        if self.env.settings().read_only {
+            return;
+        }
+        let keys: Vec<PartitionKey> = self.table.borrow().keys().collect();
+        for key in keys {
+            if self.health.is_offline() || self.health.is_closing() {
+                return;
+            }
+            if let Err(error) = self.apply_partition_retention(key, now).await {
+                self.space.record_if_out_of_space(&error);
+                tracing::warn!(topic = %self.env.topic_name(key), partition = %key, %error, "failed to apply retention to the partition; will retry at the next retention check");
+            }
+        }
+    }
+
+    async fn apply_partition_retention(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
+        if self.table.borrow().by_key(key).is_some_and(|p| p.is_quarantined_follower() || p.incomplete) {
+            return Ok(());
+        }
+        // If compaction holds the lock, skip the partition until the next pass.
+        let Some(slot) = self.table.try_lock_closed_segments(key) else { return Ok(()) };
+        let retained = self.apply_retention_locked(key, now).await;
+        self.table.unlock_closed_segments(slot);
+        retained
+    }
+
+    async fn apply_retention_locked(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
+        self.remove_orphaned_files(key).await?;
+        let trusted_time = self.clock.trusted_time(now);
+        let (slot, plan) = {
+            let mut table = self.table.borrow_mut();
+            let Some(slot) = table.slot(key) else { return Ok(()) };
+            let Some(partition) = table.partition(slot) else { return Ok(()) };
+            let idle_ms = self.producer_expiration_ms.get();
+            let idle_ms = if planted(Bug::ExpireProducersTooSoon) { 0 } else { idle_ms };
+            partition.producers.expire(trusted_time, idle_ms);
+            let limits = RetentionLimits::from(&*partition.settings);
+            let (start, high_watermark) = (partition.offsets.log_start(), partition.offsets.high_watermark());
+            let fast_ms = if planted(Bug::RetainByFastClock) { 7_200_000 } else { 0 };
+            let (time, mut limits) = (WallMs(trusted_time.0 + fast_ms), limits);
+            if planted(Bug::RetainTooLittle) {
+                limits.bytes = limits.bytes.map(|bytes| bytes / 4);
+            }
+            let plan_for = |segments| retention::plan(segments, start, high_watermark, time, limits);
+            match plan_for(&partition.written) {
+                Some(plan) => (slot, plan),
+                None => {
+                    if plan_for(&partition.head).is_some() {
+                        self.buffer.schedule_segment_write(&mut table, slot);
+                    }
+                    return Ok(());
+                }
+            }
+        };
+        if plan.roll && !self.roll_expired_segment(slot, now).await? {
+            return Ok(());
+        }
+        if !self.journal.raise_log_start(slot, plan.log_start).await {
+            return Ok(());
+        }
+        self.drop_segments(slot, key, plan.log_start).await
+    }
+
+    /// Removes a partition's orphaned files, unless that has already been done: segments below the first one that a
+    /// crash left behind, temporary files that compaction failed to remove, and abandoned segment copies.
+    async fn remove_orphaned_files(&self, key: PartitionKey) -> DiskResult<()> {
+        let first = {
+            let mut table = self.table.borrow_mut();
+            let Some(slot) = table.slot(key) else { return Ok(()) };
+            let Some(partition) = table.partition(slot) else { return Ok(()) };
+            if std::mem::replace(&mut partition.orphans_deleted, true) {
+                return Ok(());
+            }
+            partition.written.iter().next().map_or(Offset::ZERO, |s| s.base)
+        };
+        for entry in self.env.disk.list(&FileName::partition_dir(key)).await? {
+            let name = entry.name.base();
+            let is_abandoned = name.ends_with(COPIED_SUFFIX) && !self.copier.is_copying(key);
+            let temporary = is_abandoned || name.ends_with(CLEANED_SUFFIX) || name.ends_with(DELETED_SUFFIX);
+            if temporary || SegmentFile::parse(name).is_some_and(|(base, _)| base < first) {
+                self.recycler.delete_file(&entry.name, entry.len).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Rolls an active segment whose records have all expired. Returns false if the partition has pending writes; the
+    /// next retention pass tries again.
+    async fn roll_expired_segment(&self, slot: u32, now: Now) -> DiskResult<bool> {
+        {
+            let mut table = self.table.borrow_mut();
+            let Some(partition) = table.partition(slot) else { return Ok(false) };
+            if partition.writing || partition.log_end() != partition.written.end() {
+                self.buffer.schedule_segment_write(&mut table, slot);
+                return Ok(false);
+            }
+            partition.head.roll(now);
+            partition.writing = true;
+        }
+        let finished = self.writer.finish_segment(slot).await;
+        if let Err(error) = &finished {
+            self.recycler.record_if_timed_out(error);
+        }
+        if finished.is_ok()
+            && let Some(partition) = self.table.borrow_mut().partition(slot)
+        {
+            partition.written.roll(now);
+            partition.roll_segment(partition.written.active().base);
+        }
+        self.buffer.unlock_partition_writes(slot);
+        finished.map(|()| true)
+    }
+
+    async fn drop_segments(&self, slot: u32, key: PartitionKey, below: Offset) -> DiskResult<()> {
+        let (dropped, incomplete) = {
+            let mut table = self.table.borrow_mut();
+            let Some(partition) = table.partition(slot) else { return Ok(()) };
+            // A segment is deleted if the next one starts at or below the log start offset.
+            let first = partition.written.find(below).map_or(below, |s| s.base);
+            let dropped = partition.written.drop_before(first);
+            partition.head.drop_before(first);
+            partition.epochs.truncate_from_start(below);
+            partition.corrupt_ranges.drop_before(first);
+            partition.aborted.forget(Offset::ZERO, first);
+            self.segment_reader.invalidate_read_caches(key);
+            self.env.stats().segments_dropped += dropped.len() as u64;
+            let deferred = partition.deferred.as_slice().iter().map(|range| range.segment);
+            (dropped, deferred.take_while(|base| *base < first).collect::<Vec<_>>())
+        };
+        // A backfill write in flight must not reach a file that another partition has reused.
+        let is_backfilling = self.table.borrow().by_key(key).is_some_and(|p| p.backfilling);
+        if is_backfilling {
+            if !self.buffer.lock_partition_writes(slot).await {
+                return Ok(());
+            }
+            self.buffer.unlock_partition_writes(slot);
+        }
+        let dir = FileName::partition_dir(key);
+        let entries = self.env.disk.list(&dir).await?;
+        let mut kept = false;
+        for segment in &dropped {
+            let log = dir.join(SegmentFile::Log.name(segment.base));
+            if let Some(entry) = entries.iter().find(|entry| entry.name == log) {
+                // A file with holes has no allocated blocks to offer.
+                let is_reusable = incomplete.binary_search(&segment.base).is_err();
+                kept |= self.recycler.recycle_segment_file(&log, entry.len, is_reusable).await?;
+            }
+            let auxiliary = SegmentFile::ALL.into_iter().filter(|file| *file != SegmentFile::Log);
+            for file in auxiliary {
+                self.env.disk.remove(&dir.join(file.name(segment.base))).await?;
+            }
+        }
+        if kept {
+            self.env.disk.sync_dir(&FileName::core_dir(self.env.core)).await?;
+        }
+        self.env.disk.sync_dir(&dir).await
+    }
+}

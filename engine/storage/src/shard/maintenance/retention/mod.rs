@@ -1,0 +1,11 @@
+//! Advances log start offsets and deletes old segments, by time, by size or on request.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `state` | The `Retention` type and its settings |
+//! | `delete_records` | DeleteRecords: advances the log start offset at a client's request |
+//! | `expire` | Retention: advances the log start offset and deletes expired segments |
+
+pub(in crate::shard) mod delete_records;
+pub(in crate::shard) mod expire;
+pub(in crate::shard) mod state;

@@ -1,0 +1,65 @@
+//! Verifies a whole log before another replica is rebuilt from it.
+
+use base::io::Disk;
+use base::{LeaderEpoch, Offset, PartitionKey};
+
+use super::state::Scrubber;
+use crate::shard::read::fetched::FetchError;
+use crate::shard::read::verifier::quarantine::RangeVerification;
+
+impl<D: Disk> Scrubber<D> {
+    /// Reads every segment from disk, bypassing the caches, and returns whether all batches pass their checks. The
+    /// first corrupt range is quarantined for repair.
+    ///
+    /// # Errors
+    /// The disk failed, or the partition is not in leader epoch `epoch`.
+    pub async fn verify_log(&self, key: PartitionKey, epoch: LeaderEpoch) -> Result<bool, FetchError> {
+        let end = self.table.hosted(key)?.written.end();
+        let mut from = Offset::ZERO;
+        loop {
+            {
+                let partition = self.table.hosted(key)?;
+                let log_start = partition.offsets.log_start();
+                if partition.leader_epoch != epoch {
+                    return Err(FetchError::Moved);
+                }
+                if partition.lacks_records()
+                    || partition.offline
+                    || partition.corrupt_ranges.after(log_start).is_some()
+                {
+                    return Ok(false);
+                }
+                from = from.max(log_start);
+                if from >= end.min(partition.written.end()) {
+                    return Ok(true);
+                }
+            }
+            match self
+                .reader
+                .read_at_stable_revision(key, async || self.verify_segment(key, from).await)
+                .await
+            {
+                Ok(Some(next)) => from = next,
+                // Retention deleted the segment meanwhile.
+                _ if from < self.table.bounds(key)?.log_start => {}
+                result => return result.map(|_| false),
+            }
+        }
+    }
+
+    /// Checks a segment from the batch that holds `from`. Returns its end offset, or `None` if it is corrupt.
+    async fn verify_segment(&self, key: PartitionKey, from: Offset) -> Result<Option<Offset>, FetchError> {
+        let base = self.table.hosted(key)?.written.find(from).map_or(from, |segment| segment.base);
+        let source = self.verifier.open_source_or_quarantine(key, base).await?;
+        let (position, next) = self.verifier.find_valid_start(&source, from).await?;
+        match self.verifier.verify_range(&source, position, next, |_, _| self.health.is_stopping()).await? {
+            RangeVerification::Valid { .. } if self.health.is_stopping() => Err(FetchError::Moved),
+            RangeVerification::Valid { .. } => Ok(Some(source.end_offset)),
+            RangeVerification::Corrupt { position, next, cause } => {
+                let range = self.verifier.find_corrupt_range(&source, position, next, cause).await?;
+                self.verifier.quarantine_range(key, source.revision, range);
+                Ok(None)
+            }
+        }
+    }
+}

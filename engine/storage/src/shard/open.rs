@@ -1,0 +1,88 @@
+//! Opens a recovered shard and advances its clock.
+
+use std::rc::Rc;
+
+use base::Now;
+use base::io::{Disk, DiskResult, FileName};
+
+use super::components::Shard;
+use super::context::counters::ShardStats;
+use super::context::settings::ShardSettings;
+use super::maintenance::scrubber::state::ScrubLimits;
+use crate::journal::Lane;
+
+impl<D: Disk> Shard<D> {
+    /// Applies `settings` to a recovered shard and makes it ready to serve. The first journal file is preallocated
+    /// before this returns; more are added when the journal is half full.
+    ///
+    /// # Errors
+    /// Returns the disk error if the journal cannot be prepared.
+    ///
+    /// # Panics
+    /// Panics if another handle to the shard exists.
+    pub async fn open(self, settings: ShardSettings, now: Now) -> DiskResult<Shard<D>> {
+        self.reset_after_recovery(settings, now);
+        self.inner.clock.load_saved_time(now).await;
+        self.open_journals().await?;
+        Ok(self)
+    }
+
+    /// Applies the settings and resets the counters and open files left by recovery. Partition data is kept.
+    fn reset_after_recovery(&self, settings: ShardSettings, now: Now) {
+        assert!(Rc::strong_count(&self.inner) == 1, "a shard has only one handle before it is opened");
+        self.inner.clock.set_now(now);
+        self.inner.clock.restart(now);
+        self.inner.scrubber.set_scrub_limits(ScrubLimits {
+            bytes_per_second: settings.scrub_bytes_per_second,
+            interval_ms: settings.scrub_interval_ms,
+        });
+        self.inner.retention.set_producer_expiration(settings.producer_expiration_ms);
+        self.inner.retention.set_retention_check_interval(settings.retention_check_interval_ms);
+        *self.inner.env.stats() = ShardStats::default();
+        self.inner.space.reset(settings.space);
+        self.inner.files.reset_file_cache(self.inner.env.disk.files_max());
+        self.inner.table.borrow_mut().finish_recovery();
+        self.inner.env.configure(settings);
+    }
+
+    async fn open_journals(&self) -> DiskResult<()> {
+        let dir = FileName::core_dir(self.inner.env.core);
+        self.inner.env.disk.make_dir(&dir).await?;
+        // A killed process may have left directory entries that are not durable yet.
+        self.inner.env.disk.sync_dir(&dir).await?;
+        for entry in self.inner.env.disk.list(&dir).await? {
+            if let Some(number) = entry.name.base().strip_prefix("free-").and_then(|n| n.parse().ok()) {
+                self.inner.recycler.add_free(entry.name, entry.len, number);
+                continue;
+            }
+            if self.inner.recycler.enqueue_if_deleted(&entry.name, entry.len) {
+                continue;
+            }
+            self.inner.journal.adopt(&entry);
+        }
+        if !self.inner.journal.has_free(Lane::Durable) {
+            self.inner
+                .journal
+                .prepare_journal(Lane::Durable, self.inner.env.settings().journal_bytes_first)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Advances the shard's clock and triggers periodic work, such as time-based flushes of relaxed topics and retries
+    /// of failed segment writes.
+    pub fn tick(&self, now: Now) {
+        self.inner.clock.set_now(now);
+        self.inner.clock.watch_clock(now);
+        self.inner.journal.flush_relaxed_if_due(now);
+        self.inner.journal.persist_high_watermarks(now);
+        self.inner.recycler.expire_reuse_candidates(now.mono);
+        self.inner.writer.retry_offline();
+        self.inner.segment_reader.free_memory_for_read(&self.inner.env.disk);
+        self.inner.appender.expire_large_batch(now);
+        self.check_components();
+        self.inner.env.signals.writer_wakeup.notify();
+        self.inner.env.signals.capacity_freed.notify();
+        self.inner.env.signals.ticked.notify();
+    }
+}

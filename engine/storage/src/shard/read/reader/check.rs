@@ -1,0 +1,70 @@
+//! Verifies batches read from a segment, yielding to other tasks between steps.
+//!
+//! A group commit needs the core several times in succession, and each time waits for the running task to yield.
+//! Checksumming a 1 MiB fetch response at once would take as long as a whole commit.
+
+use base::io::{Disk, Slice};
+use base::record::HEADER_BYTES;
+use base::{Offset, Site, buggify};
+use smallvec::SmallVec;
+
+use super::state::LogReader;
+use crate::log::integrity::{self, Expectation, IntegrityStop, VerifiedPrefix};
+use crate::shard::read::fetched::FetchError;
+use crate::shard::read::segment_reader::source::SegmentSource;
+
+/// Bytes verified between yields, about one scheduling turn of work. A larger batch is verified in one step.
+/// A commit needs the core about eight times, and would otherwise wait for a whole fetch response each time.
+const STEP_BYTES: usize = 128 * 1024;
+
+impl<D: Disk> LogReader<D> {
+    /// Verifies `bytes` of complete batches that begin at file position `start` and offset `next`. Returns the valid
+    /// prefix.
+    pub(super) async fn verify_read_batches(
+        &self,
+        slices: &[Slice<D::Chunk>],
+        source: &SegmentSource<D>,
+        (start, next): (u64, Offset),
+        bytes: usize,
+    ) -> Result<VerifiedPrefix, FetchError> {
+        let mut step = if buggify(Site::ReadLittle) { HEADER_BYTES } else { STEP_BYTES };
+        let mut checked = VerifiedPrefix { bytes: 0, next, stop: IntegrityStop::End };
+        loop {
+            self.env.disk.give_way().await;
+            let partition = self.table.hosted(source.key)?;
+            let (next, gaps, epochs) = (checked.next, partition.gaps, &partition.epochs);
+            let expectation = Expectation { next, below: source.end_offset, gaps, epochs };
+            let (at, left) = (start + checked.bytes as u64, bytes - checked.bytes);
+            let more = integrity::check(
+                &skip_bytes(slices, checked.bytes),
+                at,
+                source.end,
+                step.min(left),
+                expectation,
+            );
+            checked = VerifiedPrefix { bytes: checked.bytes + more.bytes, ..more };
+            if step >= left || more.stop != IntegrityStop::End {
+                return Ok(checked);
+            }
+            if more.bytes == 0 {
+                step *= 2;
+            }
+        }
+    }
+}
+
+/// Returns the slices without their first `bytes` bytes.
+fn skip_bytes<C: std::ops::Deref<Target = [u8]>>(
+    slices: &[Slice<C>],
+    mut bytes: usize,
+) -> SmallVec<[&[u8]; 8]> {
+    let mut rest = SmallVec::new();
+    for slice in slices {
+        let skipped = bytes.min(slice.len());
+        bytes -= skipped;
+        if skipped < slice.len() {
+            rest.push(&slice[skipped..]);
+        }
+    }
+    rest
+}

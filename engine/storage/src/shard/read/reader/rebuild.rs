@@ -1,0 +1,140 @@
+//! Rebuilds producer and transaction state as of an earlier offset.
+//!
+//! Memory holds this state only for the end of the log. For an earlier offset, it is loaded from a segment's
+//! `.snapshot`, which holds the state at the segment's base offset, and the following batches are replayed.
+
+use base::io::{Disk, DiskFault, FileName};
+use base::record::{EndMarker, HEADER_BYTES};
+use base::{Offset, PartitionKey};
+
+use super::state::LogReader;
+use crate::log::ProducerTable;
+use crate::log::names::SegmentFile;
+use crate::shard::read::fetched::FetchError;
+
+/// The maximum size of a `.snapshot` file.
+const SNAPSHOT_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The backward search stops after this many consecutive segments without a `.snapshot`. A segment has none if there
+/// were no producers at its start, or if the broker crashed before writing it.
+const MISSING_SNAPSHOTS_MAX: usize = 4;
+
+/// The result of reading a segment's `.snapshot`.
+enum SnapshotRead {
+    Valid(Box<ProducerTable>),
+    Missing,
+    /// The file is corrupt or unreadable.
+    Corrupt,
+}
+
+impl<D: Disk> LogReader<D> {
+    /// Returns the producer state as of offset `to`, including every transaction that ended between the segment at
+    /// `base` and `to`.
+    ///
+    /// # Errors
+    /// See [`FetchError`]. Returns [`FetchError::Quarantined`] if corruption hides any batch, because that batch may
+    /// begin or end a transaction.
+    pub(in crate::shard) async fn producers_at(
+        &self,
+        key: PartitionKey,
+        base: Offset,
+        to: Offset,
+    ) -> Result<ProducerTable, FetchError> {
+        loop {
+            let (mut producers, bases) = self.latest_producer_snapshot(key, base).await?;
+            producers.know_ends_from(bases.last().copied().unwrap_or(base));
+            let replayed = async {
+                for base in bases.iter().rev() {
+                    self.replay_segment_producers(key, *base, to, &mut producers).await?;
+                }
+                Ok(())
+            };
+            let replayed = replayed.await;
+            // Retention may have deleted an earlier segment that the replay needed. Retry in that case.
+            let first = self.table.hosted(key)?.written.iter().next().map(|segment| segment.base);
+            if bases.last().is_none_or(|oldest| first <= Some(*oldest)) {
+                return replayed.map(|()| producers);
+            }
+        }
+    }
+
+    /// Returns the latest usable producer snapshot at or before `base`, and the base offsets of the segments to replay
+    /// on top of it, newest first.
+    async fn latest_producer_snapshot(
+        &self,
+        key: PartitionKey,
+        base: Offset,
+    ) -> Result<(ProducerTable, Vec<Offset>), FetchError> {
+        let mut bases: Vec<Offset> =
+            self.table.hosted(key)?.written.iter().rev().map(|segment| segment.base).collect();
+        bases.retain(|other| *other <= base);
+        let (mut producers, mut begin, mut missing) = (ProducerTable::new(), 0, 0);
+        while begin < bases.len() && missing < MISSING_SNAPSHOTS_MAX {
+            begin += 1;
+            match self.read_producer_snapshot(key, bases[begin - 1], begin < bases.len()).await? {
+                SnapshotRead::Valid(snapshot) => {
+                    producers = *snapshot;
+                    break;
+                }
+                SnapshotRead::Missing => missing += 1,
+                // The file shows that there were producers, whose transactions may have begun in any earlier segment.
+                SnapshotRead::Corrupt => missing = 0,
+            }
+        }
+        bases.truncate(begin);
+        Ok((producers, bases))
+    }
+
+    /// Reads a segment's producer snapshot. For the first segment an I/O error is returned so that the caller retries,
+    /// because no other file records the earlier state.
+    async fn read_producer_snapshot(
+        &self,
+        key: PartitionKey,
+        base: Offset,
+        has_earlier: bool,
+    ) -> Result<SnapshotRead, FetchError> {
+        let name = FileName::partition_dir(key).join(SegmentFile::Snapshot.name(base));
+        let error = match self.env.disk.read_small(&name, SNAPSHOT_BYTES_MAX).await {
+            Ok(None) => return Ok(SnapshotRead::Missing),
+            Ok(Some(bytes)) => match ProducerTable::decode_snapshot(&bytes) {
+                Ok(producers) => return Ok(SnapshotRead::Valid(Box::new(producers))),
+                Err(error) => error.to_string(),
+            },
+            Err(error) if error.fault == DiskFault::Io && has_earlier => error.to_string(),
+            Err(error) => return Err(error.into()),
+        };
+        tracing::warn!(file = %name, error, "producer snapshot is corrupt or unreadable; falling back to an earlier snapshot");
+        Ok(SnapshotRead::Corrupt)
+    }
+
+    async fn replay_segment_producers(
+        &self,
+        key: PartitionKey,
+        base: Offset,
+        to: Offset,
+        producers: &mut ProducerTable,
+    ) -> Result<(), FetchError> {
+        let source = self.verifier.open_source_or_quarantine(key, base).await?;
+        self.verifier.retry_unreadable_ranges(key, base);
+        let mut walk = self.verifier.start_header_walk(&source, base).await?;
+        // Compare with -1 exactly: one flipped bit can make a producer ID negative, but not -1.
+        while let Some(found) =
+            self.verifier.find_batch(&source, &mut walk, |found| found.header.producer_id() != -1).await?
+        {
+            // The header's producer fields and last offset can be trusted only after checking the batch's CRC.
+            let Some(batch) = self.verifier.read_verified_batch(&source, &mut walk, &found).await? else {
+                continue;
+            };
+            // The log start offset may fall inside a batch, and truncating there removes the whole batch.
+            if found.header.last_offset() >= to {
+                break;
+            }
+            let is_control = found.header.attributes().is_control();
+            let end = is_control.then(|| EndMarker::read(&found.header, &batch[HEADER_BYTES..])).flatten();
+            producers.apply_with(&found.header, end);
+            producers.settle_batches(to, to);
+            walk.advance_past(&found);
+        }
+        walk.skipped_below(to).map_or(Ok(()), |range| Err(FetchError::Quarantined(range)))
+    }
+}

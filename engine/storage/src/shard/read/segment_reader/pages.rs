@@ -1,0 +1,311 @@
+//! Opens segments, reads their pages through the shard's cache, reads ahead and searches indexes.
+
+use std::rc::Rc;
+
+use base::io::{BLOCK, Disk, DiskError, DiskFault, IO_BYTES_MAX, Open, WRITER_SHARE};
+use base::{Offset, PartitionKey, Site, buggify};
+use futures_util::future::join_all;
+
+use super::page_cache::{PageId, pages_max};
+use super::range::PAGED_READ_BYTES_MIN;
+use super::read_budget::READ_HEADROOM_SHARE;
+use super::source::SegmentSource;
+use super::state::SegmentReader;
+use crate::log::index::{Entry, IndexSearch, Lookup, OffsetEntry, SearchStep, TimeEntry};
+use crate::log::names::SegmentFile;
+use crate::partition::segment_file::{FileKey, SegmentHandle};
+use crate::shard::read::fetched::FetchError;
+
+/// The maximum number of pages queued for read-ahead.
+const READ_AHEAD_PAGES_MAX: usize = 32;
+
+/// The read-ahead queue may hold at most 1/N of the open file limit.
+const READ_AHEAD_FILES_SHARE: usize = 8;
+
+/// The number of concurrent read-ahead operations. Together with foreground reads this keeps the disk busy. More would
+/// only delay journal writes.
+const READ_AHEAD_WORKERS: usize = 8;
+
+impl<D: Disk> SegmentReader<D> {
+    /// Drops the partition's cached pages and the cached handles of its flushed segment files.
+    pub(in crate::shard) fn invalidate_read_caches(&self, key: PartitionKey) {
+        let mut state = self.state.borrow_mut();
+        state.pages.invalidate(key);
+        self.files.forget_flushed(key);
+    }
+
+    /// Frees pool memory for a read by evicting cached batches, then cached pages. The read waits for memory, and
+    /// nothing else would release buffers that only a cache holds.
+    pub(in crate::shard) fn free_memory_for_read(&self, disk: &D) {
+        let mut state = self.state.borrow_mut();
+        let mut table = self.table.borrow_mut();
+        let goal = disk.pool_size() / READ_HEADROOM_SHARE + disk.pool_size() / WRITER_SHARE;
+        if disk.pool_free() < goal {
+            self.buffer.evict(&mut table, goal - disk.pool_free(), disk);
+        }
+        let all = buggify(Site::DropPages);
+        while (all || disk.pool_free() < goal) && state.pages.evict_one() {}
+    }
+
+    /// Opens the segment that contains `offset`.
+    pub(in crate::shard) async fn open_source_containing(
+        &self,
+        key: PartitionKey,
+        offset: Offset,
+    ) -> Result<SegmentSource<D>, FetchError> {
+        let base = {
+            let partition = self.table.hosted(key)?;
+            partition.written.find(offset).map(|s| s.base)
+        };
+        match base {
+            Some(base) => self.open_source(key, base).await,
+            None => Err(FetchError::OutOfRange(self.table.bounds(key)?)),
+        }
+    }
+
+    /// Opens the segment with base offset `base` for reading.
+    pub(in crate::shard) async fn open_source(
+        &self,
+        key: PartitionKey,
+        base: Offset,
+    ) -> Result<SegmentSource<D>, FetchError> {
+        let (end, end_offset, open, revision) = {
+            let partition = self.table.hosted(key)?;
+            let segment = partition.written.find(base).filter(|s| s.base == base);
+            let Some(segment) = segment else {
+                return Err(FetchError::OutOfRange(self.table.bounds(key)?));
+            };
+            let active = partition.segment.index.base() == base;
+            let open = if active { partition.segment.open.clone() } else { Vec::new() };
+            (u64::from(segment.bytes), partition.written.end_of(base), open, partition.revision)
+        };
+        let on_disk = end - open.len() as u64;
+        let file = match on_disk {
+            0 => None,
+            _ => Some(self.read_handle(key, revision, base, SegmentFile::Log).await?),
+        };
+        let open = if open.is_empty() { None } else { Some(self.copy_open_block(&open).await) };
+        Ok(SegmentSource {
+            key,
+            revision,
+            base,
+            end,
+            end_offset,
+            on_disk,
+            open_block: open,
+            file,
+            uses_os_cache: false,
+        })
+    }
+
+    async fn copy_open_block(&self, bytes: &[u8]) -> D::Chunk {
+        let mut buffer = self.buffer.acquire_io_buffer(BLOCK).await;
+        buffer[..bytes.len()].copy_from_slice(bytes);
+        self.env.disk.seal(buffer, bytes.len())
+    }
+
+    pub(in crate::shard) async fn read_handle(
+        &self,
+        key: PartitionKey,
+        revision: u64,
+        base: Offset,
+        file: SegmentFile,
+    ) -> Result<SegmentHandle<D>, DiskError> {
+        let file = FileKey { partition: key, base, kind: file };
+        let cached = self.files.file(file);
+        if let Some(cached) = cached {
+            return Ok(cached);
+        }
+        let opened = self.files.open_file(file, Open::Existing).await?;
+        let table = self.table.borrow();
+        // Compaction may have replaced the file while it was being opened.
+        let same = table.by_key(key).is_some_and(|p| p.revision == revision);
+        Ok(if same { self.files.cache_file(file, opened) } else { Rc::new(opened) })
+    }
+
+    /// Returns a page from the cache, from a read already in flight, or from disk. If `is_cached` is set, the disk read
+    /// goes through the OS page cache.
+    pub(super) async fn load_page(
+        &self,
+        id: PageId,
+        file: &D::File,
+        is_cached: bool,
+    ) -> Result<D::Chunk, DiskError> {
+        loop {
+            let wait = self.loaded.wait();
+            {
+                let mut state = self.state.borrow_mut();
+                if let Some(chunk) = state.pages.find(id) {
+                    return Ok(chunk);
+                }
+                if !state.pages.loading.contains(&id) {
+                    state.pages.loading.push(id);
+                    break;
+                }
+            }
+            wait.await;
+        }
+        let loading = PageLoadGuard { reader: self, id };
+        self.free_memory_for_read(&self.env.disk);
+        let (at, began) = (id.number * IO_BYTES_MAX as u64, self.env.disk.now());
+        let is_deferred = self.backlog.overlaps(id.key, id.base, at, IO_BYTES_MAX);
+        let chunk = match is_cached && !is_deferred {
+            true => self.env.disk.read_cached(file, at, IO_BYTES_MAX).await?,
+            false => self.backlog.read((id.key, id.base), file, at, IO_BYTES_MAX).await?,
+        };
+        let mut state = self.state.borrow_mut();
+        let table = self.table.borrow();
+        match is_cached {
+            _ if is_deferred => {}
+            true => state.latency.record_cached(began, self.env.disk.now()),
+            false => state.latency.record_direct(began, self.env.disk.now()),
+        }
+        if chunk.len() == IO_BYTES_MAX && table.by_key(id.key).is_some_and(|p| p.revision == id.revision) {
+            state.pages.insert(id, chunk.clone(), self.env.disk.pool_size());
+        }
+        drop(state);
+        drop(table);
+        drop(loading);
+        Ok(chunk)
+    }
+
+    /// Queues read-ahead for a sequential reader that has just read `bytes` up to `position`. It covers `responses`
+    /// more fetch responses of that size, but does not displace pages that other readers still need.
+    pub(in crate::shard) fn read_ahead(
+        &self,
+        source: &SegmentSource<D>,
+        position: u64,
+        bytes: usize,
+        responses: u64,
+    ) {
+        let Some(file) = source.file.as_ref().filter(|_| bytes >= PAGED_READ_BYTES_MIN) else { return };
+        let unit = IO_BYTES_MAX as u64;
+        let first = position / unit;
+        let until = if responses == 0 { 0 } else { position + bytes as u64 * responses };
+        let end = until.div_ceil(unit).min(source.on_disk / unit);
+        let ahead_max = READ_AHEAD_PAGES_MAX.min(self.env.disk.files_max() / READ_AHEAD_FILES_SHARE);
+        let now = self.clock.now().mono;
+        let mut state = self.state.borrow_mut();
+        state.pages.mark_consumed(source.key, source.base, position);
+        let cached_max = pages_max(self.env.disk.pool_size());
+        let mut capacity = cached_max.saturating_sub(state.pages.unconsumed_pages());
+        for number in first..end {
+            let id = source.page(number);
+            let known = state.pages.is_cached_or_pending(id) || state.pages.failed_recently(id, now);
+            if !known && capacity > 0 && state.pages.read_ahead.len() < ahead_max {
+                state.pages.read_ahead.push_back((id, Rc::clone(file), source.uses_os_cache));
+                capacity -= 1;
+            }
+        }
+        drop(state);
+        self.env.signals.read_ahead_wakeup.notify();
+    }
+
+    /// Serves the read-ahead queue until the shard closes.
+    pub(in crate::shard) async fn run_read_ahead(&self) {
+        join_all((0..READ_AHEAD_WORKERS).map(|_| self.run_read_ahead_worker())).await;
+    }
+
+    async fn run_read_ahead_worker(&self) {
+        loop {
+            let wait = self.env.signals.read_ahead_wakeup.wait();
+            if self.health.is_closing() {
+                return;
+            }
+            let next = self.state.borrow_mut().pages.read_ahead.pop_front();
+            let Some((id, file, is_cached)) = next else {
+                wait.await;
+                continue;
+            };
+            // The error is reported later, when a fetch needs these bytes.
+            if let Err(error) = self.load_page(id, &file, is_cached).await
+                && self.record_read_error(&error)
+            {
+                self.state.borrow_mut().pages.record_failure(id, self.clock.now().mono);
+            }
+        }
+    }
+
+    /// Returns the unverified offset index entry of the last indexed batch that ends at or before `target`. That batch
+    /// may have `target` as its last offset, but no earlier batch contains it.
+    pub(in crate::shard) async fn search_offset_index(
+        &self,
+        source: &SegmentSource<D>,
+        target: Offset,
+    ) -> Result<Option<OffsetEntry>, FetchError> {
+        if target < source.base {
+            return Ok(None);
+        }
+        let relative = u32::try_from(target.0 - source.base.0).unwrap_or(u32::MAX);
+        let lookup = {
+            let partition = self.table.hosted(source.key)?;
+            (partition.segment.index.base() == source.base)
+                .then(|| partition.segment.index.lookup_offset(target))
+        };
+        self.finish_index_lookup(source, SegmentFile::Index, lookup, relative).await
+    }
+
+    /// Returns the last time index entry below the timestamp `target`. All records up to its offset are older.
+    pub(in crate::shard) async fn search_time_index(
+        &self,
+        source: &SegmentSource<D>,
+        target: i64,
+    ) -> Result<Option<TimeEntry>, FetchError> {
+        let before = target.saturating_sub(1);
+        let lookup = {
+            let partition = self.table.hosted(source.key)?;
+            (partition.segment.index.base() == source.base)
+                .then(|| partition.segment.index.lookup_time(before))
+        };
+        self.finish_index_lookup(source, SegmentFile::TimeIndex, lookup, before).await
+    }
+
+    /// Completes an index lookup from memory (for the active segment) or from the index file. A missing or unreadable
+    /// index is not an error: the caller then scans from the start of the segment.
+    async fn finish_index_lookup<E: Entry>(
+        &self,
+        source: &SegmentSource<D>,
+        kind: SegmentFile,
+        lookup: Option<Lookup<E>>,
+        target: E::Key,
+    ) -> Result<Option<E>, FetchError> {
+        let mut search = match lookup {
+            Some(Lookup::Found(entry)) => return Ok(entry),
+            Some(Lookup::OnDisk(search)) => Some(search),
+            None => None,
+        };
+        let file = match self.read_handle(source.key, source.revision, source.base, kind).await {
+            Ok(file) => file,
+            Err(error) if error.fault == DiskFault::Timeout => return Err(error.into()),
+            Err(_) => return Ok(None),
+        };
+        if search.is_none() {
+            let bytes = self.env.disk.len(&file).await?;
+            search = Some(IndexSearch::new(target, bytes as usize / E::BYTES));
+        }
+        let mut search = search.expect("the search was initialized above");
+        loop {
+            match search.step() {
+                SearchStep::Done(entry) => return Ok(entry),
+                SearchStep::Read { at, len } => match self.env.disk.read(&file, at, len).await {
+                    Ok(chunk) => search.feed(&chunk),
+                    Err(error) if error.fault == DiskFault::Timeout => return Err(error.into()),
+                    Err(_) => return Ok(None),
+                },
+            }
+        }
+    }
+}
+
+/// Marks a page read as in flight. Dropping it wakes the waiters, whether the read succeeded, failed or was cancelled.
+struct PageLoadGuard<'a, D: Disk> {
+    reader: &'a SegmentReader<D>,
+    id: PageId,
+}
+
+impl<D: Disk> Drop for PageLoadGuard<'_, D> {
+    fn drop(&mut self) {
+        self.reader.state.borrow_mut().pages.loading.retain(|id| *id != self.id);
+        self.reader.loaded.notify();
+    }
+}

@@ -1,0 +1,327 @@
+//! Reads a byte range of a segment, up to the first unreadable block.
+//!
+//! Large reads use 256 KiB pages, so one bad block would make the valid records around it unreadable too. A failed read
+//! is therefore bisected to find the first bad block, and the data before that block is returned. For a while
+//! afterwards, reads in that page request only the blocks they need, which keeps the data after the bad block readable.
+
+use base::io::{BLOCK, Disk, DiskError, DiskResult, IO_BYTES_MAX, READERS_SHARE, Slice};
+use futures_util::future::join_all;
+
+use super::source::{SegmentSource, short_file_error};
+use super::state::SegmentReader;
+use crate::shard::read::fetched::FetchError;
+
+/// Reads smaller than this fetch only the blocks they need instead of whole pages.
+pub(crate) const PAGED_READ_BYTES_MIN: usize = IO_BYTES_MAX / 2;
+
+/// A read larger than this, or than the readers' share of the pool, allocates outside the pool. Only a single very
+/// large batch causes such a read.
+const POOLED_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+const BLOCK_BYTES: u64 = BLOCK as u64;
+
+/// The pool memory that these disk reads need.
+fn memory_of(parts: &[ReadPart]) -> usize {
+    parts.iter().map(|part| part.len.next_power_of_two()).sum()
+}
+
+/// The readable prefix of a byte range of a segment.
+pub(crate) struct ReadRange<C> {
+    /// The bytes from the start of the range, in order.
+    pub(crate) slices: Vec<Slice<C>>,
+    /// The error that ended the read early, if any.
+    pub(crate) read_error: Option<DiskError>,
+}
+
+/// The granularity of a read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadUnit {
+    /// Only the blocks that contain the range, always from disk.
+    Blocks,
+    /// Whole pages, which readers share through the cache.
+    Pages,
+}
+
+impl ReadUnit {
+    fn of(bytes: usize) -> ReadUnit {
+        if bytes < PAGED_READ_BYTES_MIN { ReadUnit::Blocks } else { ReadUnit::Pages }
+    }
+}
+
+/// A single disk read.
+#[derive(Clone, Copy)]
+struct ReadPart {
+    at: u64,
+    len: usize,
+    /// Whether the read may use the shard's page cache.
+    paged: bool,
+}
+
+impl<D: Disk> SegmentReader<D> {
+    /// Reads the bytes `position..position + want` of a segment, stopping at the segment's end.
+    ///
+    /// # Errors
+    /// Any part of the range could not be read.
+    pub(in crate::shard) async fn read_range(
+        &self,
+        source: &SegmentSource<D>,
+        position: u64,
+        want: usize,
+    ) -> Result<Vec<Slice<D::Chunk>>, FetchError> {
+        let range = self.read_prefix(source, position, want).await?;
+        range.read_error.map_or(Ok(range.slices), |error| Err(error.into()))
+    }
+
+    /// Like [`SegmentReader::read_range`], but returns the bytes before the first unreadable block or a premature end
+    /// of file.
+    ///
+    /// # Errors
+    /// A disk error other than an unreadable block, such as a timeout or a missing file.
+    pub(in crate::shard) async fn read_prefix(
+        &self,
+        source: &SegmentSource<D>,
+        position: u64,
+        want: usize,
+    ) -> Result<ReadRange<D::Chunk>, FetchError> {
+        self.read_in_units(ReadUnit::of(want), source, position, want).await
+    }
+
+    /// Like [`SegmentReader::read_prefix`], but bypasses all caches. A cached page does not show what is on disk now,
+    /// and may itself have come from the OS page cache.
+    pub(in crate::shard) async fn read_prefix_uncached(
+        &self,
+        source: &SegmentSource<D>,
+        position: u64,
+        want: usize,
+    ) -> Result<ReadRange<D::Chunk>, FetchError> {
+        self.read_in_units(ReadUnit::Blocks, source, position, want).await
+    }
+
+    async fn read_in_units(
+        &self,
+        unit: ReadUnit,
+        source: &SegmentSource<D>,
+        position: u64,
+        want: usize,
+    ) -> Result<ReadRange<D::Chunk>, FetchError> {
+        let end = source.end.min(position + want as u64);
+        let disk_end = end.min(source.on_disk);
+        let mut range = ReadRange { slices: Vec::new(), read_error: None };
+        if position < disk_end {
+            let parts = self.plan_read_parts(source, position, disk_end, unit);
+            let chunks = if self.is_oversized_read(&parts) {
+                self.read_parts_unpooled(source, &parts).await?
+            } else {
+                let _reserved = if want >= PAGED_READ_BYTES_MIN {
+                    Some(self.reserve_read_memory(memory_of(&parts)).await)
+                } else {
+                    None
+                };
+                join_all(parts.iter().map(|&part| self.read_part(source, part))).await
+            };
+            for (part, chunk) in parts.into_iter().zip(chunks) {
+                let (start, stop) = (position.max(part.at), disk_end.min(part.at + part.len as u64));
+                match chunk {
+                    Ok(chunk) => range.push(source, chunk, part.at, start, stop),
+                    Err(error) if self.record_read_error(&error) => {
+                        self.state
+                            .borrow_mut()
+                            .pages
+                            .record_failure(source.page_at(part.at), self.clock.now().mono);
+                        self.bisect_failed_read(source, part, (start, stop), error, &mut range).await?;
+                    }
+                    Err(error) => return Err(error.into()),
+                }
+                if range.read_error.is_some() {
+                    return Ok(range);
+                }
+            }
+        }
+        range.push_open(source, position, end);
+        Ok(range)
+    }
+
+    /// Reads the bytes `position..position + want` by blocks, without retrying. Returns `None` if a block is
+    /// unreadable, or if the file or the segment is too short.
+    ///
+    /// # Errors
+    /// See [`SegmentReader::read_prefix`].
+    pub(in crate::shard) async fn try_read_blocks(
+        &self,
+        source: &SegmentSource<D>,
+        position: u64,
+        want: usize,
+    ) -> Result<Option<Vec<Slice<D::Chunk>>>, FetchError> {
+        let end = position + want as u64;
+        if end > source.end {
+            return Ok(None);
+        }
+        let disk_end = end.min(source.on_disk);
+        let mut range = ReadRange { slices: Vec::new(), read_error: None };
+        let parts = self.plan_read_parts(source, position, disk_end, ReadUnit::Blocks);
+        let mut large = match self.is_oversized_read(&parts) {
+            true => self.read_parts_unpooled(source, &parts).await?,
+            false => Vec::new(),
+        }
+        .into_iter();
+        for part in parts {
+            let read = match large.next() {
+                Some(read) => read,
+                None => self.read_blocks(source, part.at, part.len).await,
+            };
+            match read {
+                Ok(chunk) => {
+                    let stop = disk_end.min(part.at + part.len as u64);
+                    range.push(source, chunk, part.at, position.max(part.at), stop);
+                }
+                Err(error) if self.record_read_error(&error) => {
+                    self.take_probe(source.key);
+                    return Ok(None);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        range.push_open(source, position, end);
+        Ok(range.read_error.is_none().then_some(range.slices))
+    }
+
+    /// Whether these disk reads need more memory than readers may take from the pool.
+    fn is_oversized_read(&self, parts: &[ReadPart]) -> bool {
+        memory_of(parts) > POOLED_BYTES_MAX.min(self.env.disk.pool_size() / READERS_SHARE)
+    }
+
+    async fn read_parts_unpooled(
+        &self,
+        source: &SegmentSource<D>,
+        parts: &[ReadPart],
+    ) -> Result<Vec<DiskResult<D::Chunk>>, DiskError> {
+        let ranges: Vec<(u64, usize)> = parts.iter().map(|part| (part.at, part.len)).collect();
+        Ok(self.backlog.read_beside((source.key, source.base), source.file()?, &ranges).await)
+    }
+
+    /// Splits `position..end` into disk reads.
+    fn plan_read_parts(
+        &self,
+        source: &SegmentSource<D>,
+        position: u64,
+        end: u64,
+        unit: ReadUnit,
+    ) -> Vec<ReadPart> {
+        let blocks_end = end.next_multiple_of(BLOCK_BYTES);
+        let mut parts = Vec::new();
+        if unit == ReadUnit::Blocks {
+            let mut at = position / BLOCK_BYTES * BLOCK_BYTES;
+            while at < end {
+                let len = (blocks_end - at).min(IO_BYTES_MAX as u64) as usize;
+                parts.push(ReadPart { at, len, paged: false });
+                at += len as u64;
+            }
+            return parts;
+        }
+        let size = IO_BYTES_MAX as u64;
+        let state = self.state.borrow();
+        let mut page = position / size * size;
+        while page < end {
+            let id = source.page_at(page);
+            let failed = state.pages.failed_recently(id, self.clock.now().mono);
+            // Take the whole page if it is in memory, so that its first few blocks are not read from disk again.
+            let is_in_memory = page + size <= source.on_disk
+                && (source.uses_os_cache || state.pages.is_cached_or_pending(id));
+            let stop = if is_in_memory && !failed { page + size } else { blocks_end.min(page + size) };
+            let at = if failed { page.max(position / BLOCK_BYTES * BLOCK_BYTES) } else { page };
+            parts.push(ReadPart { at, len: (stop - at) as usize, paged: !failed });
+            page += size;
+        }
+        parts
+    }
+
+    /// Performs one disk read. A complete page can no longer change, so it is cached for other readers.
+    async fn read_part(&self, source: &SegmentSource<D>, part: ReadPart) -> Result<D::Chunk, DiskError> {
+        let page = part.at.is_multiple_of(IO_BYTES_MAX as u64)
+            && part.at + IO_BYTES_MAX as u64 <= source.on_disk
+            && part.len >= PAGED_READ_BYTES_MIN;
+        if page && part.paged {
+            return self.load_page(source.page_at(part.at), source.file()?, source.uses_os_cache).await;
+        }
+        self.read_blocks(source, part.at, part.len).await
+    }
+
+    async fn read_blocks(
+        &self,
+        source: &SegmentSource<D>,
+        at: u64,
+        len: usize,
+    ) -> Result<D::Chunk, DiskError> {
+        self.free_memory_for_read(&self.env.disk);
+        self.backlog.read((source.key, source.base), source.file()?, at, len).await
+    }
+
+    /// After a failed read of `part`, bisects the `needed` range within it. Appends the bytes before the first
+    /// unreadable block to `range`.
+    async fn bisect_failed_read(
+        &self,
+        source: &SegmentSource<D>,
+        part: ReadPart,
+        needed: (u64, u64),
+        mut error: DiskError,
+        range: &mut ReadRange<D::Chunk>,
+    ) -> Result<(), FetchError> {
+        let mut at = needed.0 / BLOCK_BYTES * BLOCK_BYTES;
+        let end = needed.1.next_multiple_of(BLOCK_BYTES);
+        // The range known to contain a bad block. The failed read counts only if it covered no other blocks.
+        let mut bad = (at == part.at && end == part.at + part.len as u64).then_some((at, end));
+        while at < end {
+            let stop = match bad {
+                Some((from, to)) if from == at && to == at + BLOCK_BYTES => break,
+                Some((_, to)) if to > at + BLOCK_BYTES => at + ((to - at) / 2).next_multiple_of(BLOCK_BYTES),
+                Some((_, to)) => to,
+                None => end,
+            };
+            if !self.take_probe(source.key) {
+                break;
+            }
+            match self.read_blocks(source, at, (stop - at) as usize).await {
+                Ok(chunk) => {
+                    range.push(source, chunk, at, needed.0.max(at), needed.1.min(stop));
+                    if range.read_error.is_some() {
+                        return Ok(());
+                    }
+                    at = stop;
+                    bad = bad.filter(|(_, to)| *to > at);
+                }
+                Err(probe_error) if self.record_read_error(&probe_error) => {
+                    (bad, error) = (Some((at, stop)), probe_error)
+                }
+                Err(other) => return Err(other.into()),
+            }
+        }
+        if at < end {
+            range.read_error = Some(error);
+        }
+        Ok(())
+    }
+}
+
+impl<C: Clone + std::ops::Deref<Target = [u8]>> ReadRange<C> {
+    /// Appends the part of `position..end` that is in the segment's open block, which is held in memory.
+    fn push_open<D: Disk<Chunk = C>>(&mut self, source: &SegmentSource<D>, position: u64, end: u64) {
+        if end > source.on_disk
+            && let Some(open) = &source.open_block
+        {
+            let start = position.max(source.on_disk);
+            let within = (start - source.on_disk) as usize;
+            self.slices.push(Slice::new(open.clone(), within, (end - start) as usize));
+        }
+    }
+
+    /// Appends the file range `start..stop` from a chunk that was read at position `at`.
+    fn push<D: Disk>(&mut self, source: &SegmentSource<D>, chunk: C, at: u64, start: u64, stop: u64) {
+        let read_end = stop.min(at + chunk.len() as u64);
+        if read_end > start {
+            self.slices.push(Slice::new(chunk, (start - at) as usize, (read_end - start) as usize));
+        }
+        if read_end < stop {
+            self.read_error = Some(short_file_error(source));
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! The shard operations that move a partition between two running cores. `node/moves/run.rs` describes their order and
+//! crash safety.
+//!
+//! The old core keeps the partition in its checkpoints until both of the new core's checkpoints include it. Recovery
+//! uses the state with the highest generation, so the duplicate is harmless, and one corrupt checkpoint or frame cannot
+//! lose the partition.
+
+use base::io::{Disk, FileName};
+use base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
+
+use super::state::PartitionHost;
+use crate::partition::assignment::{HostedPartition, Role};
+use crate::partition::high_watermark::PersistedHighWatermark;
+use crate::partition::hosted::{Partition, QuiesceState};
+use crate::partition::stored::PartitionState;
+use crate::shard::replication::quiesce_error::QuiesceError;
+use crate::shard::write::backlog::read::Unreadable;
+
+/// A token for a partition that stays quiesced until its move is completed or aborted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[must_use]
+pub struct QuiescedPartition(u32);
+
+/// The state of a quiesced partition, sent to the core that takes it over. All its records are in segment files.
+#[derive(Debug)]
+pub struct PartitionHandover {
+    state: PartitionState,
+    /// Bytes and records appended since the broker started.
+    appended_totals: (u64, u64),
+    leader_epoch: LeaderEpoch,
+    /// The current and the recovered high watermark, unless this is the only replica.
+    high_watermarks: Option<(Offset, PersistedHighWatermark)>,
+}
+
+impl PartitionHandover {
+    /// The latest leader epoch that the old core knew.
+    pub fn leader_epoch(&self) -> LeaderEpoch {
+        self.leader_epoch
+    }
+}
+
+impl<D: Disk> PartitionHost<D> {
+    /// Quiesces a partition and returns the state that its new core needs. Reads continue. Appends wait or are rejected
+    /// until [`PartitionHost::abort_move_out`], or until [`PartitionHost::complete_move_out`] and
+    /// [`PartitionHost::release`].
+    ///
+    /// # Errors
+    /// See [`QuiesceError`].
+    pub async fn begin_move_out(
+        &self,
+        key: PartitionKey,
+    ) -> Result<(QuiescedPartition, PartitionHandover), QuiesceError> {
+        let slot = self.quiesce_without_backlog(key).await?;
+        let handover = {
+            let mut table = self.table.borrow_mut();
+            // A timed-out write may still complete and only this core knows about it, so it prevents the move.
+            let dir = FileName::partition_dir(key);
+            let no_timeouts = !self.recycler.has_timeouts_in(&dir);
+            table.partition(slot).filter(|partition| no_timeouts && !partition.lacks_records()).map(
+                |partition| {
+                    let mut state = partition.to_state();
+                    state.generation += u32::from(!planted(Bug::MoveWithoutGeneration));
+                    PartitionHandover {
+                        state,
+                        appended_totals: partition.appended_totals,
+                        leader_epoch: partition.leader_epoch,
+                        high_watermarks: (partition.role != Role::SoleReplica)
+                            .then(|| (partition.offsets.high_watermark(), partition.recovered_hw)),
+                    }
+                },
+            )
+        };
+        if handover.is_none() {
+            self.quiescer.end_quiesce(slot);
+        }
+        handover.map(|handover| (QuiescedPartition(slot), handover)).ok_or(QuiesceError::Offline)
+    }
+
+    /// Quiesces a partition whose files are about to be set aside, until [`PartitionHost::release`].
+    pub async fn quiesce_for_removal(&self, key: PartitionKey) -> Result<QuiescedPartition, QuiesceError> {
+        {
+            // Backfill skips a replica with missing files, but its backlog is about to be released.
+            let mut table = self.table.borrow_mut();
+            if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
+                partition.incomplete = false;
+            }
+        }
+        self.quiesce_without_backlog(key).await.map(QuiescedPartition)
+    }
+
+    /// Quiesces a partition and completes its segments, because its new core cannot read this core's journal.
+    async fn quiesce_without_backlog(&self, key: PartitionKey) -> Result<u32, QuiesceError> {
+        // Copy most of the backlog while appends continue.
+        let slot = self.table.borrow().slot(key).ok_or(QuiesceError::UnknownPartition)?;
+        self.backfiller.backfill_partition(slot, Unreadable::Fail).await?;
+        let slot = self.quiescer.quiesce(key).await?;
+        let backfilled = self.backfiller.backfill_locked(slot, Unreadable::Fail).await;
+        backfilled.inspect_err(|_| self.quiescer.end_quiesce(slot))?;
+        Ok(slot)
+    }
+
+    /// Takes over a partition from another core. On return the partition's state is durable in this core's journal. The
+    /// partition serves reads, but stays quiesced until [`PartitionHost::release`] or [`PartitionHost::abort_move_in`].
+    ///
+    /// # Errors
+    /// See [`QuiesceError`]. The partition is then not hosted here, but recovery may still find its state entry.
+    pub async fn begin_move_in(
+        &self,
+        hosted: HostedPartition,
+        handover: PartitionHandover,
+    ) -> Result<QuiescedPartition, QuiesceError> {
+        let PartitionHandover { state, appended_totals, high_watermarks, .. } = handover;
+        let slot = {
+            let mut table = self.table.borrow_mut();
+            if self.env.settings().read_only || table.slot(state.key).is_some() {
+                return Err(QuiesceError::Offline);
+            }
+            table.clear_moved(state.key);
+            self.env.retain_topic_name(&hosted);
+            let mut partition = Partition {
+                appended_totals,
+                quiesce: QuiesceState::Quiesced { since: self.clock.now().mono, move_cancelled: false },
+                writing: true,
+                maintenance_locked: true,
+                // Invalidate any data that was read while this core hosted the partition earlier.
+                revision: u64::from(state.generation) << u32::BITS,
+                ..Partition::from_state(hosted, state.clone(), table.shared_settings())
+            };
+            if let Some((current, recovered)) = high_watermarks {
+                // The metadata assigns the real role once the move is committed.
+                (partition.role, partition.recovered_hw) = (Role::Follower, recovered);
+                partition.reset_high_watermark();
+                partition.advance_high_watermark(current);
+            }
+            table.insert(partition)
+        };
+        let journaled = match self.journal.push_state(slot, &state, |_| true, |_| ()).await {
+            Ok(ticket) => self.journal.until_durable(ticket).await.map_err(|_| QuiesceError::Offline),
+            Err(error) => Err(error),
+        };
+        if let Err(error) = journaled {
+            self.abort_move_in(QuiescedPartition(slot));
+            return Err(error);
+        }
+        Ok(QuiescedPartition(slot))
+    }
+
+    /// Undoes [`PartitionHost::begin_move_in`], leaving the partition with its old core.
+    pub fn abort_move_in(&self, quiesced: QuiescedPartition) {
+        let key = self.table.borrow().key_of(quiesced.0);
+        if let Some(key) = key {
+            self.remove_from_memory(key);
+            self.table.borrow_mut().note_moved(key, None);
+        }
+        self.release(quiesced);
+    }
+
+    /// Resumes a partition on this core after a failed move. The `PartitionState` sent to the other core may have
+    /// become durable there, so this journals a higher generation to supersede that copy.
+    pub async fn abort_move_out(&self, quiesced: QuiescedPartition) {
+        loop {
+            let ticked = self.env.signals.ticked.wait();
+            let state = {
+                let mut table = self.table.borrow_mut();
+                let Some(partition) = table.partition(quiesced.0) else { break };
+                if let QuiesceState::Quiesced { move_cancelled, .. } = &mut partition.quiesce {
+                    *move_cancelled = true;
+                }
+                PartitionState { generation: partition.generation + 2, ..partition.to_state() }
+            };
+            let pushed = self.journal.push_state(
+                quiesced.0,
+                &state,
+                |_| true,
+                |table| {
+                    if let Some(partition) = table.partition(quiesced.0) {
+                        partition.generation = state.generation;
+                    }
+                },
+            );
+            // Appends can resume, because they follow the state entry in the journal.
+            if pushed.await.is_ok() {
+                break;
+            }
+            if self.health.is_closing() {
+                return;
+            }
+            ticked.await;
+        }
+        self.release(quiesced);
+    }
+
+    /// Drops a quiesced partition that another core has taken over, without touching its files. Waiting requests wake
+    /// up and are redirected. Returns false if the partition is active here or its move is being aborted.
+    #[must_use]
+    pub fn complete_move_out(&self, key: PartitionKey) -> bool {
+        let state = match self.table.borrow().by_key(key) {
+            Some(partition)
+                if matches!(partition.quiesce, QuiesceState::Quiesced { move_cancelled: false, .. }) =>
+            {
+                partition.to_state()
+            }
+            partition => return partition.is_none(),
+        };
+        self.remove_from_memory(key);
+        self.table.borrow_mut().note_moved(key, Some(Box::new(state)));
+        true
+    }
+
+    /// Resumes appends to a quiesced partition, if this shard still hosts it.
+    pub fn release(&self, quiesced: QuiescedPartition) {
+        self.quiescer.end_quiesce(quiesced.0);
+    }
+
+    /// Omits moved partitions from future checkpoints. Call it once both checkpoints of their new cores include those
+    /// partitions.
+    pub fn stop_checkpointing_moved(&self) {
+        self.table.borrow_mut().drop_moved_states();
+    }
+
+    /// Removes any record that a now deleted partition moved away from this core.
+    pub fn forget_moved(&self, key: PartitionKey) {
+        self.table.borrow_mut().clear_moved(key);
+    }
+}

@@ -1,0 +1,13 @@
+//! Adds partitions to the shard, removes them, and moves them between cores.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `state` | The `PartitionHost` type and its dependencies |
+//! | `file_copy` | Copies a partition's files to another log directory |
+//! | `hand_over` | The shard operations that move a partition between two running cores |
+//! | `hosting` | Creates, reconfigures and deletes the partitions of a shard |
+
+pub(in crate::shard) mod file_copy;
+pub(in crate::shard) mod hand_over;
+pub(in crate::shard) mod hosting;
+pub(in crate::shard) mod state;

@@ -1,0 +1,396 @@
+//! The storage side of replication.
+//!
+//! A leader sends batches to followers while its own journal write is still in flight, so all replicas flush
+//! concurrently. The high watermark advances to the offset that the whole ISR has reached, but never past the locally
+//! durable offset. A follower appends batches with the leader's offsets and epochs.
+//!
+//! A follower can therefore have records that the leader never made durable. They are above the high watermark, so this
+//! is safe in each case:
+//!
+//! - The leader's journal write fails. It keeps the frame and retries in another journal file, at the same offsets, for
+//!   as long as the process runs.
+//! - The leader crashes and a follower takes over. The records stay, as after any lost acknowledgement.
+//! - The leader crashes and is elected again. It reuses the offsets under a new leader epoch, because no epoch outlives
+//!   a process, so followers detect the divergence and truncate. The leader still has all committed records, because
+//!   its own durable offset bounded the high watermark.
+//! - Another broker is elected while the old leader is running. The old leader waits for its frames in flight, then
+//!   truncates as the new leader instructs.
+
+use std::ops::Range;
+
+use base::io::Disk;
+use base::record::BatchHeader;
+use base::{Bug, LeaderEpoch, Now, Offset, PartitionKey, planted};
+use smallvec::SmallVec;
+
+use super::state::ReplicaLog;
+use crate::partition::assignment::Role;
+use crate::shard::disk::space::admission::AppendPurpose;
+use crate::shard::read::fetched::{FetchError, FetchedBatches, LogBounds, ReaderKind};
+use crate::shard::replication::replicated_batch::{gap_before, replicated_batch_header};
+use crate::shard::replication::truncation::truncate::TruncateError;
+use crate::shard::write::append::batch::{AppendError, Appended};
+
+/// The offsets that describe a replica's log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReplicaOffsets {
+    /// The log start offset.
+    pub log_start: Offset,
+    /// The high watermark as known to this replica.
+    pub high_watermark: Offset,
+    /// Records below this offset meet the topic's durability guarantee on this broker.
+    pub durable: Offset,
+    /// Records below this offset may be sent to followers: they are durable or their journal write is in flight.
+    pub replicable: Offset,
+    /// The log end offset.
+    pub log_end: Offset,
+    /// The leader epoch of the last record; −1 if there is none.
+    pub last_epoch: LeaderEpoch,
+}
+
+impl<D: Disk> ReplicaLog<D> {
+    /// The high watermark, or the one stored before a restart if that is higher. Every leader must have the records
+    /// below it.
+    #[must_use]
+    pub fn committed_end(&self, key: PartitionKey) -> Offset {
+        self.table.borrow().by_key(key).map_or(Offset::ZERO, |partition| {
+            let current = partition.offsets.high_watermark();
+            let stored = partition.recovered_hw.valid_end(&partition.epochs, partition.log_end());
+            if planted(Bug::TrustRestartedReplica) { current } else { current.max(stored) }
+        })
+    }
+
+    /// Sets this broker's role and the leader epoch for a partition. A call with a stale epoch is ignored.
+    pub fn set_role(&self, key: PartitionKey, role: Role, epoch: LeaderEpoch) {
+        {
+            let mut table = self.table.borrow_mut();
+            let Some(slot) = table.slot(key) else { return };
+            let Some(partition) = table.partition(slot).filter(|p| epoch >= p.leader_epoch) else { return };
+            if role != Role::Follower && (partition.role, partition.leader_epoch) != (role, epoch) {
+                partition.leader_start_offset = partition.log_end();
+            }
+            let becomes_leader =
+                role == Role::Leader && (partition.role, partition.leader_epoch) != (role, epoch);
+            (partition.role, partition.leader_epoch) = (role, epoch);
+            if becomes_leader {
+                partition.restore_high_watermark();
+            }
+            self.committer.note_role(role);
+            if role == Role::SoleReplica {
+                let durable = partition.offsets.durable();
+                partition.advance_high_watermark(durable);
+            }
+            table.note_change(slot);
+            self.copier.discard_stale_segment_copy(&mut table, key);
+        }
+        self.env.signals.committed.notify();
+    }
+
+    /// Discards the high watermark stored before a restart if the unclean election in epoch `unclean` invalidated it.
+    pub fn discard_stored_high_watermark(&self, key: PartitionKey, unclean: LeaderEpoch) {
+        let mut table = self.table.borrow_mut();
+        if let Some(slot) = table.slot(key)
+            && let Some(partition) = table.partition(slot)
+        {
+            partition.discard_recovered_hw(unclean);
+        }
+    }
+
+    /// Resets the high watermark of a replicated partition at startup. The other replicas' positions are unknown, so
+    /// consumers see no records until the partition has a leader.
+    pub fn reset_high_watermark(&self, key: PartitionKey) {
+        let mut table = self.table.borrow_mut();
+        if let Some(slot) = table.slot(key)
+            && let Some(partition) = table.partition(slot)
+        {
+            partition.reset_high_watermark();
+        }
+    }
+
+    /// Advances the high watermark to `to`, an offset that every replica in the ISR has reached.
+    pub fn raise_high_watermark(&self, key: PartitionKey, to: Offset) {
+        {
+            let mut table = self.table.borrow_mut();
+            let Some(slot) = table.slot(key) else { return };
+            if !table.partition(slot).is_some_and(|partition| partition.advance_high_watermark(to)) {
+                return;
+            }
+            table.note_change(slot);
+        }
+        self.env.signals.committed.notify();
+    }
+
+    /// The offsets of the local replica, or `None` if the shard does not host the partition.
+    #[must_use]
+    pub fn replica_offsets(&self, key: PartitionKey) -> Option<ReplicaOffsets> {
+        let table = self.table.borrow();
+        let partition = table.by_key(key)?;
+        let (ends, last) = (&partition.offsets, partition.log_end().plus(-1));
+        Some(ReplicaOffsets {
+            log_start: ends.log_start(),
+            high_watermark: ends.high_watermark(),
+            durable: ends.durable(),
+            replicable: partition.in_flight.end().unwrap_or(ends.durable()),
+            log_end: ends.log_end(),
+            last_epoch: epoch_before(partition.epochs.epoch_of(last), ends.log_start() < ends.log_end()),
+        })
+    }
+
+    /// Whether a partition is quarantined after journal corruption. Such a partition rejects appends until the leader
+    /// has sent a truncation offset.
+    #[must_use]
+    pub fn is_quarantined(&self, key: PartitionKey) -> bool {
+        self.table.borrow().by_key(key).is_some_and(|partition| partition.quarantined)
+    }
+
+    /// Whether files of the replica were missing or too short at startup. Such a replica neither leads nor replicates.
+    #[must_use]
+    pub fn is_incomplete(&self, key: PartitionKey) -> bool {
+        self.table.borrow().by_key(key).is_some_and(|partition| partition.incomplete)
+    }
+
+    /// The offset that another log must reach to replace this one. On a relaxed topic, every log may have lost committed
+    /// records, and an incomplete replica cannot supply them.
+    pub fn required_end(&self, key: PartitionKey) -> Offset {
+        let accepts_loss =
+            self.table.borrow().by_key(key).is_some_and(|p| p.incomplete && p.settings.is_relaxed());
+        if accepts_loss { Offset::ZERO } else { self.committed_end(key) }
+    }
+
+    /// The partitions that recovery quarantined and that wait for a leader.
+    pub fn quarantined_followers(&self) -> Vec<PartitionKey> {
+        let table = self.table.borrow();
+        table.iter().filter(|p| p.is_quarantined_follower()).map(|p| p.key).collect()
+    }
+
+    /// Whether a write to one of the partition's files failed. The partition rejects appends until a retry succeeds.
+    #[must_use]
+    pub fn has_failed_file(&self, key: PartitionKey) -> bool {
+        self.table.borrow().by_key(key).is_some_and(|partition| partition.offline)
+    }
+
+    /// The partitions led by this broker that reject appends even while the shard is online, because a file write
+    /// failed or they are quarantined.
+    #[must_use]
+    pub fn unwritable_leader_partitions(&self) -> Vec<PartitionKey> {
+        let table = self.table.borrow();
+        let led = table.unhealthy_partitions().filter(|partition| partition.role == Role::Leader);
+        led.filter(|partition| partition.offline || partition.quarantined)
+            .map(|partition| partition.key)
+            .collect()
+    }
+
+    /// Whether this broker must not act as the partition's leader in `epoch`: it is a follower, is not allowed to lead
+    /// yet, or knows of a later epoch.
+    #[must_use]
+    pub fn follows(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
+        let table = self.table.borrow();
+        table.by_key(key).is_some_and(|p| p.role == Role::Follower || p.leader_epoch > epoch)
+    }
+
+    /// The leader epoch of the record before an offset; −1 if there is none.
+    #[must_use]
+    pub fn epoch_before(&self, key: PartitionKey, offset: Offset) -> LeaderEpoch {
+        let table = self.table.borrow();
+        let partition = table.by_key(key).filter(|p| offset > p.offsets.log_start());
+        epoch_before(partition.and_then(|p| p.epochs.epoch_of(offset.plus(-1))), true)
+    }
+
+    /// On the leader, the highest offset up to which a follower's log can match this one, given the follower's log
+    /// `end` and `last` epoch (KIP-101, KIP-279). Records that are not yet durable here count too: while this process
+    /// runs, only truncation by a later leader can remove them.
+    #[must_use]
+    pub fn common_end(&self, key: PartitionKey, last: LeaderEpoch, end: Offset) -> Option<Offset> {
+        let table = self.table.borrow();
+        let partition = table.by_key(key)?;
+        let log_end = partition.log_end();
+        if planted(Bug::TrustFollowersEnd) {
+            return Some(end.min(log_end));
+        }
+        let epoch_end = partition.epochs.end_offset_for(last, log_end).map_or(log_end, |known| known.end);
+        Some(if last.0 < 0 { end } else { end.min(epoch_end) }.min(log_end))
+    }
+
+    /// On a follower, the offset to truncate to when the leader reports that the logs can match below `to` and that its
+    /// preceding record has epoch `before`. The result is lower than `to` if that epoch ends earlier here, because this
+    /// log may contain epochs that the leader never saw (KIP-279).
+    #[must_use]
+    pub fn follower_truncation_offset(&self, key: PartitionKey, before: LeaderEpoch, to: Offset) -> Offset {
+        let table = self.table.borrow();
+        let Some(partition) = table.by_key(key) else { return to };
+        let ended = partition.epochs.end_offset_for(before, partition.log_end());
+        ended.map_or(to, |ended| to.min(ended.end)).max(partition.offsets.log_start())
+    }
+
+    /// Like `LogReader::read`, but reads up to the locally durable offset instead of the high watermark. Returns at
+    /// least one batch if any is available.
+    ///
+    /// # Errors
+    /// See [`FetchError`].
+    pub async fn read_for_replica(
+        &self,
+        key: PartitionKey,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<FetchedBatches<D::Chunk>, FetchError> {
+        self.read_range_for_replica(key, from..Offset(i64::MAX), max_bytes).await
+    }
+
+    /// Like [`ReplicaLog::read_for_replica`], but stops at the end of `offsets`.
+    ///
+    /// # Errors
+    /// See [`FetchError`].
+    pub async fn read_range_for_replica(
+        &self,
+        key: PartitionKey,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+    ) -> Result<FetchedBatches<D::Chunk>, FetchError> {
+        self.reader.read_as(ReaderKind::Replica(offsets.end), key, offsets.start, (max_bytes, true)).await
+    }
+
+    /// Like [`ReplicaLog::read_for_replica`], but also serves batches whose journal write is still in flight.
+    ///
+    /// # Errors
+    /// See [`FetchError`].
+    pub async fn read_including_in_flight(
+        &self,
+        key: PartitionKey,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<FetchedBatches<D::Chunk>, FetchError> {
+        {
+            let table = self.table.borrow();
+            if let Some(partition) = table.by_key(key).filter(|p| from >= p.offsets.durable()) {
+                let bounds = LogBounds::of(partition);
+                let (slices, aborted) = (SmallVec::new(), Vec::new());
+                let mut fetched =
+                    FetchedBatches { bounds, next: from, slices, bytes: 0, full: false, aborted };
+                for batch in partition.in_flight.iter_from(from) {
+                    fetched.full = fetched.bytes > 0 && fetched.bytes + batch.bytes as usize > max_bytes;
+                    if fetched.full {
+                        break;
+                    }
+                    fetched.slices.extend(batch.slices.iter().cloned());
+                    fetched.bytes += batch.bytes as usize;
+                    fetched.next = batch.last_offset.plus(1);
+                }
+                return Ok(fetched);
+            }
+        }
+        match self.reader.try_read_as(ReaderKind::Replica(Offset(i64::MAX)), key, from, (max_bytes, true))? {
+            Ok(fetched) => Ok(fetched),
+            // Box the rare disk read. Otherwise its 5 KiB future is copied for every follower and message.
+            Err(_) => Box::pin(self.read_for_replica(key, from, max_bytes)).await,
+        }
+    }
+
+    /// Appends a batch from the leader of `epoch`, waiting under backpressure until a later epoch is known. `from` is
+    /// the first offset of the replication request. An offset gap left by compaction on the leader is filled with empty
+    /// batches.
+    ///
+    /// # Errors
+    /// See [`AppendError`]. Batches appended earlier are kept. [`AppendError::NonContiguous`] is also returned for a
+    /// batch that starts 2^40 or more offsets after `from`, or has a negative last offset delta.
+    pub async fn append_replicated_batch(
+        &self,
+        now: impl Fn() -> Now,
+        (key, epoch, from): (PartitionKey, LeaderEpoch, Offset),
+        purpose: AppendPurpose,
+        batch: &[u8],
+    ) -> Result<Appended, AppendError> {
+        let header = replicated_batch_header(batch, from)?;
+        loop {
+            if self.table.leader_epoch(key) > Some(epoch) && !planted(Bug::FollowOlderLeader) {
+                return Err(AppendError::NotLeader);
+            }
+            let ends = self.replica_offsets(key).ok_or(AppendError::UnknownPartition)?;
+            let gap = gap_before(header, ends.log_end, Some(ends.last_epoch));
+            match self.appender.append_as_follower(purpose, now(), key, gap.as_deref().unwrap_or(batch)) {
+                Err(AppendError::Backpressure) => self.buffer.wait_for_capacity().await,
+                Ok(_) if gap.is_some() => {}
+                appended => return appended,
+            }
+        }
+    }
+
+    /// Like `Truncator::truncate`, but rounds `to` down to a batch boundary.
+    ///
+    /// # Errors
+    /// See `Truncator::truncate`.
+    pub async fn truncate_to_batch_boundary(
+        &self,
+        key: PartitionKey,
+        to: Offset,
+        epoch: LeaderEpoch,
+    ) -> Result<(), TruncateError> {
+        match self.truncator.truncate(key, to, epoch).await {
+            Err(TruncateError::NotBatchBoundary(_)) => {}
+            result => return result,
+        }
+        let spanning =
+            self.read_for_replica(key, to, 0).await.map_err(|_| TruncateError::NotBatchBoundary(to))?;
+        let header: Vec<u8> =
+            spanning.slices.iter().flat_map(|s| s.iter().copied()).take(base::record::HEADER_BYTES).collect();
+        let first = BatchHeader::peek(&header).map(BatchHeader::base_offset);
+        self.truncator
+            .truncate(
+                key,
+                first.filter(|first| *first < to).ok_or(TruncateError::NotBatchBoundary(to))?,
+                epoch,
+            )
+            .await
+    }
+
+    /// Whether the high watermark has reached the start of this leader's epoch, so that consumers see every record that
+    /// a previous leader may have exposed.
+    #[must_use]
+    pub fn high_watermark_reached_epoch_start(&self, key: PartitionKey) -> bool {
+        let table = self.table.borrow();
+        table.by_key(key).is_none_or(|p| p.offsets.high_watermark() >= p.leader_start_offset)
+    }
+
+    /// Waits until everything appended so far is committed. Returns false if this broker's leadership ends first.
+    #[must_use]
+    pub async fn until_log_committed(&self, key: PartitionKey) -> bool {
+        let position = self.table.borrow().by_key(key).map(|p| (p.leader_epoch, p.log_end()));
+        let Some((epoch, end)) = position else { return false };
+        self.until_committed(key, epoch, end).await
+    }
+
+    /// The epoch under which this broker leads a partition, −1 if it does not, and the high watermark. `None` if the
+    /// partition moved to another core, which commits its whole log first.
+    #[must_use]
+    pub fn commit_position(&self, key: PartitionKey) -> Option<(LeaderEpoch, Offset)> {
+        let table = self.table.borrow();
+        match table.by_key(key) {
+            Some(p) if p.role != Role::Follower => Some((p.leader_epoch, p.offsets.high_watermark())),
+            None if table.has_moved(key) => None,
+            _ => Some((LeaderEpoch(-1), Offset::ZERO)),
+        }
+    }
+
+    /// Waits until the records below `end`, appended under `epoch`, are committed. Returns false once that leadership
+    /// has ended: the records may have been truncated, and the high watermark may cover others at the same offsets.
+    #[must_use]
+    pub async fn until_committed(&self, key: PartitionKey, epoch: LeaderEpoch, end: Offset) -> bool {
+        loop {
+            let wait = self.env.signals.committed.wait();
+            if planted(Bug::CommitUnderAnyEpoch)
+                && self.table.bounds(key).is_ok_and(|b| b.high_watermark >= end)
+            {
+                return true;
+            }
+            match self.commit_position(key).filter(|(current, _)| *current == epoch) {
+                None => return false,
+                Some((_, high_watermark)) if high_watermark >= end => return true,
+                Some(_) => {}
+            }
+            wait.await;
+        }
+    }
+}
+
+fn epoch_before(epoch: Option<LeaderEpoch>, has_records: bool) -> LeaderEpoch {
+    epoch.filter(|_| has_records).unwrap_or(LeaderEpoch(-1))
+}

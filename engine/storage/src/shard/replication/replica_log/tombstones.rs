@@ -1,0 +1,43 @@
+//! Connects replication to each partition's `TombstoneGuard`, whose module explains the rules.
+
+use base::io::Disk;
+use base::{LeaderEpoch, Offset, PartitionKey, Tombstones};
+
+use super::state::ReplicaLog;
+
+impl<D: Disk> ReplicaLog<D> {
+    /// Lets the leader of `epoch` remove tombstones and markers below `end`, which all its followers have. A lower
+    /// `end` must be reported before batches are read for the follower that fell back.
+    pub fn set_replicated_end(&self, key: PartitionKey, epoch: LeaderEpoch, end: Offset) {
+        let mut table = self.table.borrow_mut();
+        if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
+            partition.tombstones.note_replicated(epoch, end);
+        }
+    }
+
+    /// Whether batches read from offset `from` may be missing tombstones. Call it after the read, since compaction runs
+    /// concurrently.
+    pub fn tombstones_from(&self, key: PartitionKey, from: Offset) -> Tombstones {
+        let table = self.table.borrow();
+        match table.by_key(key).filter(|partition| !partition.tombstones.is_complete_from(from)) {
+            None => Tombstones::Complete,
+            Some(_) => Tombstones::MayBeMissing,
+        }
+    }
+
+    /// Records that an empty log is about to be filled by the leader of `epoch`.
+    pub fn note_empty_follower(&self, key: PartitionKey, epoch: LeaderEpoch) {
+        let mut table = self.table.borrow_mut();
+        // An open transaction outlives its deleted records, and still needs its marker.
+        if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot))
+            && partition.producers.open_len() == 0
+        {
+            partition.tombstones.note_empty(epoch);
+        }
+    }
+
+    /// Whether the whole log was copied from the leader of `epoch`.
+    pub fn is_copied_from(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
+        self.table.borrow().by_key(key).is_some_and(|p| p.tombstones.is_copied_from(epoch))
+    }
+}

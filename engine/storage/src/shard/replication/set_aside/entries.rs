@@ -1,0 +1,53 @@
+//! Lists, counts and removes the entries. One shard per log directory does this.
+
+use std::collections::BTreeMap;
+
+use base::io::{BLOCK, Disk, DiskResult, FileName};
+
+use super::state::SetAside;
+use crate::log::set_aside::{MANIFEST_FILE, SET_ASIDE_DIR, SetAsideManifest};
+
+impl<D: Disk> SetAside<D> {
+    /// Updates the gauges, and returns the entries that have a valid manifest.
+    pub async fn scan(&self) -> DiskResult<Vec<(FileName, SetAsideManifest)>> {
+        let disk = &self.env.disk;
+        let entries = disk.list(&FileName::new(SET_ASIDE_DIR)).await?;
+        let (mut previous, mut known) = (self.known.take(), BTreeMap::new());
+        let mut bytes_total: u64 = entries.iter().map(|entry| entry.len).sum();
+        self.env.stats().set_aside_entries = entries.len() as u64;
+        for entry in entries.into_iter().filter(|entry| entry.is_dir) {
+            let (manifest, bytes) = match previous.remove(&entry.name) {
+                Some((manifest, bytes)) => (Some(manifest), bytes),
+                None => (
+                    self.read_manifest(&entry.name).await,
+                    disk.list(&entry.name).await?.iter().map(|file| file.len).sum(),
+                ),
+            };
+            bytes_total += bytes;
+            known.extend(manifest.map(|manifest| (entry.name, (manifest, bytes))));
+        }
+        self.env.stats().set_aside_bytes = bytes_total;
+        let complete = known.iter().map(|(name, (manifest, _))| (name.clone(), manifest.clone())).collect();
+        self.known.replace(known);
+        Ok(complete)
+    }
+
+    /// The directory name repeats the manifest's fields, which reveals a corrupt manifest.
+    async fn read_manifest(&self, entry: &FileName) -> Option<SetAsideManifest> {
+        let bytes = self.env.disk.read_small(&entry.join(MANIFEST_FILE), BLOCK).await.ok()??;
+        let name = entry.as_str().split('.').next()?;
+        SetAsideManifest::decode(&bytes).filter(|manifest| manifest.directory().as_str() == name)
+    }
+
+    /// Deletes an entry. The manifest goes last, so that an interrupted deletion is repeated.
+    pub async fn remove(&self, entry: &FileName) -> DiskResult<()> {
+        for file in self.env.disk.list(entry).await? {
+            if file.name.base() != MANIFEST_FILE {
+                self.recycler.delete_file(&file.name, file.len).await?;
+            }
+        }
+        self.env.disk.remove(entry).await?;
+        // After a restart, the deletion of the topic could no longer be confirmed.
+        self.env.disk.sync_dir(&FileName::new(SET_ASIDE_DIR)).await
+    }
+}

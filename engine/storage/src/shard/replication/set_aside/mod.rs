@@ -1,0 +1,13 @@
+//! Keeps records that may be their last copy. [`crate::log::set_aside`] describes the layout.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `state` | The `SetAside` type and its dependencies |
+//! | `tail` | Saves the end of a log before it is truncated |
+//! | `replica` | Moves a whole replica |
+//! | `entries` | Lists, counts and removes the entries |
+
+mod entries;
+mod replica;
+pub(in crate::shard) mod state;
+mod tail;

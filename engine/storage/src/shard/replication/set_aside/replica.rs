@@ -1,0 +1,58 @@
+//! Moves a whole replica by renaming its directory, which needs no free space.
+//!
+//! The rename is durable before any checkpoint omits the replica. After a crash, recovery therefore either finds the
+//! replica again or finds its directory gone.
+
+use base::PartitionKey;
+use base::io::{Disk, DiskResult, FileName};
+
+use super::state::{SetAside, log_entry};
+use crate::log::set_aside::{MANIFEST_FILE, SET_ASIDE_DIR, SetAsideManifest, SetAsideReason};
+
+/// Holds the last partial block of a quarantined log.
+const OPEN_BLOCK_FILE: &str = "open-block";
+
+impl<D: Disk> SetAside<D> {
+    /// Completes the files of a replica and moves them, unless it is empty. The replica must be quiesced or still in
+    /// recovery, and have no backlog. The caller then drops it.
+    pub async fn move_replica(&self, key: PartitionKey, reason: SetAsideReason) -> DiskResult<()> {
+        let Some(mut manifest) = self.describe(key, reason) else { return Ok(()) };
+        let (slot, is_quarantined, is_sealed, open_block) = {
+            let table = self.table.borrow();
+            let Some((slot, partition)) = table.slot(key).zip(table.by_key(key)) else { return Ok(()) };
+            (slot, partition.quarantined, partition.segment.sealed, partition.segment.open.clone())
+        };
+        if is_quarantined {
+            // Sealing would overwrite and truncate the records beyond the recovered log end.
+            manifest.reason = SetAsideReason::Unrecovered;
+            let dir = FileName::partition_dir(key);
+            self.env.disk.make_dir(&dir).await?;
+            self.env.disk.replace(&dir.join(OPEN_BLOCK_FILE), open_block).await?;
+        } else if manifest.first == manifest.end {
+            return Ok(());
+        } else if !is_sealed {
+            self.writer.seal_active_files(slot).await?;
+        }
+        self.files.flush_written().await?;
+        self.move_files(&manifest).await
+    }
+
+    /// Moves a partition's directory as it is, if it has any files.
+    pub async fn move_files(&self, manifest: &SetAsideManifest) -> DiskResult<()> {
+        let disk = &self.env.disk;
+        let (source, root) = (FileName::partition_dir(manifest.key), FileName::new(SET_ASIDE_DIR));
+        disk.make_dir(&root).await?;
+        if !disk.list(&source).await?.is_empty() {
+            disk.replace(&source.join(MANIFEST_FILE), manifest.encode()).await?;
+            let (mut target, mut copies) = (manifest.directory(), 0);
+            while !disk.list(&target).await?.is_empty() {
+                copies += 1;
+                target = FileName::new(format!("{}.{copies}", manifest.directory()));
+            }
+            disk.rename(&source, &target).await?;
+            log_entry(manifest, &target);
+        }
+        // Also after an earlier attempt that failed between its rename and this sync.
+        disk.sync_dir(&root).await
+    }
+}

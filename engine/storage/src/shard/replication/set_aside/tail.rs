@@ -1,0 +1,146 @@
+//! Saves the end of a log before it is truncated. The manifest is written last, and the log is truncated only after that.
+
+use base::io::{BLOCK, Disk, DiskError, DiskFault, FileName, IO_BYTES_MAX, Open};
+use base::record::BatchHeader;
+use base::{Offset, PartitionKey};
+
+use super::state::{SetAside, SetAsideError, log_entry};
+use crate::log::names::{DELETED_SUFFIX, SegmentFile};
+use crate::log::set_aside::{MANIFEST_FILE, SetAsideManifest, SetAsideReason};
+use crate::shard::read::fetched::{FetchError, ReaderKind};
+
+/// A copy continues in another file at this size, because positions in a segment have 32 bits.
+const FILE_BYTES_MAX: u64 = 1 << 30;
+
+impl<D: Disk> SetAside<D> {
+    /// Copies the records that `manifest` describes, which must be durable. They are read as for a fetch, so it does not
+    /// matter whether they are in memory, the backlog or a segment.
+    pub async fn copy_records(&self, manifest: &SetAsideManifest) -> Result<(), SetAsideError> {
+        let (disk, dir) = (&self.env.disk, manifest.directory());
+        // A truncation was interrupted after the copy.
+        if disk.list(&dir).await?.iter().any(|file| file.name.base() == MANIFEST_FILE) {
+            return Ok(disk.sync_dir(&dir).await?);
+        }
+        disk.make_dir(&dir).await?;
+        let mut next = manifest.first;
+        while next < manifest.end {
+            self.copy_file(manifest, &mut next).await?;
+        }
+        if disk.list(&dir).await?.is_empty() {
+            return Ok(disk.remove(&dir).await?);
+        }
+        self.finish_entry(manifest, &dir).await
+    }
+
+    /// Writes one segment file, and advances `next` past its records.
+    async fn copy_file(&self, manifest: &SetAsideManifest, next: &mut Offset) -> Result<(), SetAsideError> {
+        let (disk, mut pending, mut position) = (&self.env.disk, Vec::new(), 0);
+        *next = self.read_batches(manifest, *next, &mut pending).await?;
+        let Some(base) = BatchHeader::peek(&pending).map(BatchHeader::base_offset) else { return Ok(()) };
+        let file = disk.open(&manifest.directory().join(SegmentFile::Log.name(base)), Open::OrCreate).await?;
+        while *next < manifest.end && position < FILE_BYTES_MAX {
+            let aligned = pending.len() / BLOCK * BLOCK;
+            self.write(&file, position, &pending[..aligned]).await?;
+            pending.drain(..aligned);
+            position += aligned as u64;
+            *next = self.read_batches(manifest, *next, &mut pending).await?;
+        }
+        self.write(&file, position, &pending).await?;
+        disk.truncate(&file, position + pending.len() as u64).await?;
+        Ok(disk.flush(&file).await?)
+    }
+
+    /// Appends some batches to `out`, and returns the offset at which to continue.
+    async fn read_batches(
+        &self,
+        manifest: &SetAsideManifest,
+        from: Offset,
+        out: &mut Vec<u8>,
+    ) -> Result<Offset, SetAsideError> {
+        let (reader, key) = (ReaderKind::Replica(manifest.end), manifest.key);
+        let error = match self.reader.read_as(reader, key, from, (IO_BYTES_MAX, true)).await {
+            Ok(fetched) if fetched.next > from => {
+                fetched.slices.iter().for_each(|slice| out.extend_from_slice(slice));
+                return Ok(fetched.next);
+            }
+            Ok(_) => return Err(SetAsideError::Changed),
+            Err(error) => error,
+        };
+        let next = match error {
+            FetchError::OutOfRange(bounds) if bounds.log_start > from => return Ok(bounds.log_start),
+            FetchError::Quarantined(range) => range.end,
+            // A replica with missing files quarantines no ranges.
+            FetchError::Corrupt(_) | FetchError::Disk(DiskError { fault: DiskFault::NotFound, .. }) => {
+                let partition = self.table.hosted(key)?;
+                partition
+                    .written
+                    .iter()
+                    .map(|segment| segment.base)
+                    .find(|base| *base > from)
+                    .unwrap_or(manifest.end)
+            }
+            error => return Err(error.into()),
+        };
+        tracing::error!(topic = manifest.topic, partition = %key, from = from.0, next = next.0, %error, "unreadable records cannot be set aside; skipping them");
+        Ok(next)
+    }
+
+    /// Saves the segment data beyond the end of a quarantined log, which lifting the quarantine would delete.
+    pub async fn keep_unrecovered(&self, key: PartitionKey) -> Result<(), SetAsideError> {
+        let active =
+            self.table.borrow().by_key(key).filter(|p| p.quarantined).map(|partition| {
+                (partition.written.active().base, u64::from(partition.written.active().bytes))
+            });
+        let Some((log, (active, active_bytes))) = self.describe(key, SetAsideReason::Unrecovered).zip(active)
+        else {
+            return Ok(());
+        };
+        let (disk, manifest) = (&self.env.disk, SetAsideManifest { first: log.end, ..log });
+        // A log can be quarantined at the same offset twice, but not within one leader epoch.
+        let epoch = self.table.leader_epoch(key).unwrap_or_default();
+        let (dir, mut is_needed) = (FileName::new(format!("{}.{}", manifest.directory(), epoch.0)), false);
+        for file in disk.list(&FileName::partition_dir(key)).await? {
+            // An interrupted compaction may have left records only in the segments that it was replacing.
+            let replaced = file.name.base().strip_suffix(DELETED_SUFFIX);
+            let name = replaced.unwrap_or(file.name.base());
+            let Some((base, SegmentFile::Log)) = SegmentFile::parse(name) else { continue };
+            if replaced.is_none() && (base, file.len) <= (active, active_bytes) {
+                continue;
+            }
+            is_needed = true;
+            disk.make_dir(&dir).await?;
+            if replaced.is_none() && base == active {
+                self.copy_bytes(&file.name, &dir.join(file.name.base()), file.len).await?;
+            } else {
+                disk.rename(&file.name, &dir.join(file.name.base())).await?;
+            }
+        }
+        if is_needed { self.finish_entry(&manifest, &dir).await } else { Ok(()) }
+    }
+
+    async fn copy_bytes(&self, from: &FileName, to: &FileName, len: u64) -> Result<(), SetAsideError> {
+        let disk = &self.env.disk;
+        let (source, target) = (disk.open(from, Open::Existing).await?, disk.open(to, Open::OrCreate).await?);
+        for position in (0..len).step_by(IO_BYTES_MAX) {
+            let bytes = disk.read(&source, position, IO_BYTES_MAX).await?.to_vec();
+            self.write(&target, position, &bytes).await?;
+        }
+        disk.truncate(&target, len).await?;
+        Ok(disk.flush(&target).await?)
+    }
+
+    async fn write(&self, file: &D::File, position: u64, bytes: &[u8]) -> Result<(), SetAsideError> {
+        if !self.space.has_space_for(bytes.len() as u64) {
+            return Err(SetAsideError::NoSpace);
+        }
+        self.space.record_admitted(bytes.len() as u64);
+        Ok(self.buffer.write_padded(file, position, bytes).await?)
+    }
+
+    async fn finish_entry(&self, manifest: &SetAsideManifest, dir: &FileName) -> Result<(), SetAsideError> {
+        self.env.disk.sync_dir(dir).await?;
+        self.env.disk.replace(&dir.join(MANIFEST_FILE), manifest.encode()).await?;
+        log_entry(manifest, dir);
+        Ok(())
+    }
+}

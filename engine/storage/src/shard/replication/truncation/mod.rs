@@ -1,0 +1,9 @@
+//! Truncates or discards a partition's log, and journals the resulting state.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `state` | The `Truncator` type and its dependencies |
+//! | `truncate` | Log truncation, which a leader requests when a follower's log has diverged from its own |
+
+pub(in crate::shard) mod state;
+pub(in crate::shard) mod truncate;

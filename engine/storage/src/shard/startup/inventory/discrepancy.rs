@@ -1,0 +1,52 @@
+//! Describes a file that differs from the inventory or the checkpoints.
+
+use base::io::FileName;
+
+/// What an operator can do about a [`Discrepancy`].
+pub const DISCREPANCY_REMEDY: &str = "restore the original files to get every record back, or stop the broker and run \
+                                      `ringlog log salvage DIR` to continue with the records that remain";
+
+/// A file or directory whose state hides acknowledged records.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{file} {kind}")]
+pub struct Discrepancy {
+    /// The path within the log directory.
+    pub file: FileName,
+    /// How it differs.
+    pub kind: DiscrepancyKind,
+}
+
+/// How a file differs from what was recorded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum DiscrepancyKind {
+    /// The file does not exist.
+    #[error("is missing")]
+    Missing,
+    /// The file has lost its end.
+    #[error("is too short ({found} of {expected} bytes)")]
+    Short {
+        /// The actual length.
+        found: u64,
+        /// The minimum length.
+        expected: u64,
+    },
+    /// The file was replaced with an earlier version.
+    #[error("is older than the version that the broker last wrote")]
+    Stale,
+    /// A shard's directory has checkpoints with records, but no journal.
+    #[error("is missing its journal files")]
+    NoJournal,
+    /// No checkpoint or journal describes this segment.
+    #[error("holds records, but the checkpoint in cores/ that lists it is missing")]
+    Unlisted,
+}
+
+impl DiscrepancyKind {
+    /// Compares a file's length, or `None` if it does not exist, with its minimum.
+    pub(in crate::shard) fn of_length(found: Option<u64>, expected: u64) -> Option<DiscrepancyKind> {
+        match found {
+            None => Some(DiscrepancyKind::Missing),
+            Some(found) => (found < expected).then_some(DiscrepancyKind::Short { found, expected }),
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Checks each replica's segments and backlog against its checkpointed state, from file lengths alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::io::{Disk, DiskFault, DiskResult, FileName};
+use base::{CoreId, Offset, PartitionKey};
+use futures_util::future::join_all;
+use rustc_hash::FxHashMap;
+
+use super::discrepancy::{Discrepancy, DiscrepancyKind};
+use super::journaled::JournaledChanges;
+use super::shards::ShardCheck;
+use crate::log::cleaner::{SWAP_BYTES_MAX, Swap};
+use crate::log::names::{PARTITION_METADATA, SegmentFile};
+use crate::log::segments::Segment;
+use crate::partition::stored::PartitionState;
+use crate::shard::maintenance::cleaner::swap::swap_file;
+use crate::shard::startup::recovery::error::{LossPolicy, RecoveryError};
+use crate::shard::write::checkpoint::newest::NewestCheckpoint;
+
+/// The files per disk operation. With one seek for each, concurrent operations still end before the I/O timeout.
+const FILES_PER_LOOKUP: usize = 256;
+
+const CONCURRENT_LOOKUPS: usize = 4;
+
+/// A replica whose files lack records.
+#[derive(Debug, Default)]
+pub(crate) struct IncompleteReplica {
+    /// Never empty.
+    pub(crate) discrepancies: Vec<Discrepancy>,
+    /// A new checkpoint would drop records: the journal has batches for these files, or no state describes them.
+    pub(crate) blocks_recovery: bool,
+    /// The core whose journal holds the replica's deferred ranges, if it has any.
+    pub(crate) backlog_core: Option<CoreId>,
+}
+
+pub(crate) type IncompleteReplicas = BTreeMap<PartitionKey, IncompleteReplica>;
+
+/// The evidence for the replicas of one log directory.
+pub(super) struct ReplicaCheck<'a, D> {
+    disk: &'a D,
+    shards: &'a BTreeMap<CoreId, ShardCheck>,
+    checkpointed: FxHashMap<PartitionKey, (CoreId, &'a PartitionState)>,
+    has_corrupt_checkpoints: bool,
+    /// Committed compactions, whose renames recovery completes.
+    swaps: Vec<Swap>,
+    journaled: JournaledChanges,
+}
+
+impl<'a, D: Disk> ReplicaCheck<'a, D> {
+    pub(super) async fn new(
+        disk: &'a D,
+        checkpoints: &'a BTreeMap<CoreId, NewestCheckpoint>,
+        shards: &'a BTreeMap<CoreId, ShardCheck>,
+    ) -> DiskResult<Self> {
+        let (mut checkpointed, mut swaps) = (FxHashMap::default(), Vec::new());
+        for (&core, newest) in checkpoints {
+            for state in newest.checkpoint.iter().flat_map(|checkpoint| &checkpoint.partitions) {
+                let known = checkpointed.entry(state.key).or_insert((core, state));
+                if known.1.generation < state.generation {
+                    *known = (core, state);
+                }
+            }
+            match disk.read_small(&swap_file(core), SWAP_BYTES_MAX).await {
+                // Recovery reports an unreadable file.
+                Err(error) if matches!(error.fault, DiskFault::Io | DiskFault::TooLarge) => {}
+                read => swaps.extend(read?.and_then(|bytes| Swap::decode(&bytes).ok())),
+            }
+        }
+        swaps.retain(|swap| swap.segment.is_some());
+        let has_corrupt_checkpoints = checkpoints.values().any(|newest| newest.loss.is_some());
+        let journaled = JournaledChanges::default();
+        Ok(ReplicaCheck { disk, shards, checkpointed, has_corrupt_checkpoints, swaps, journaled })
+    }
+
+    /// Checks the `hosted` replicas. A journal is read only if it has state entries or may explain a difference.
+    /// Also returns the partitions of those state entries.
+    pub(super) async fn run(
+        mut self,
+        hosted: &[PartitionKey],
+        policy: LossPolicy,
+    ) -> Result<(IncompleteReplicas, BTreeSet<PartitionKey>), RecoveryError> {
+        let with_states = self.shards.iter().filter(|(_, shard)| shard.has_states).map(|(core, _)| *core);
+        self.read_journals(with_states.collect(), policy).await?;
+        let mut incomplete = self.compare(hosted).await?;
+        let owners = incomplete.keys().filter_map(|key| Some(self.state(*key)?.0)).collect();
+        // A replica may have moved to another core since its checkpoint.
+        for cores in [owners, self.shards.keys().copied().collect()] {
+            if !incomplete.is_empty() {
+                self.read_journals(cores, policy).await?;
+                incomplete = self.compare(&incomplete.into_keys().collect::<Vec<_>>()).await?;
+            }
+        }
+        Ok((incomplete, self.journaled.states.into_keys().collect()))
+    }
+
+    async fn read_journals(
+        &mut self,
+        cores: BTreeSet<CoreId>,
+        policy: LossPolicy,
+    ) -> Result<(), RecoveryError> {
+        for core in cores {
+            self.journaled.read(self.disk, core, &self.shards[&core].coverage, policy).await?;
+        }
+        Ok(())
+    }
+
+    /// The state from which recovery continues a partition, and the core that stored it.
+    fn state(&self, key: PartitionKey) -> Option<(CoreId, &PartitionState)> {
+        let journaled = self.journaled.states.get(&key).map(|(core, state)| (*core, state));
+        journaled
+            .into_iter()
+            .chain(self.checkpointed.get(&key).copied())
+            .max_by_key(|(_, state)| state.generation)
+    }
+
+    async fn compare(&self, keys: &[PartitionKey]) -> DiskResult<IncompleteReplicas> {
+        let (mut found, mut expected, mut unlisted) = (Vec::new(), Vec::new(), BTreeSet::new());
+        for &key in keys {
+            match self.state(key) {
+                // A lost checkpoint leaves its partitions empty and quarantined.
+                Some((core, state)) if !state.quarantined || state.segments.end() > Offset::ZERO => {
+                    let needed = state.segments.iter().filter(|segment| self.is_needed(state, segment.base));
+                    expected.extend(needed.filter_map(|s| Some((key, s.base, minimum_length(state, s)?))));
+                    found.extend(self.lost_backlog(core, state).map(|lost| (key, lost.clone())));
+                }
+                None if self.journaled.creates(key) => {}
+                _ => unlisted.extend([key]),
+            }
+        }
+        for group in expected.chunks(FILES_PER_LOOKUP * CONCURRENT_LOOKUPS) {
+            for lost in join_all(group.chunks(FILES_PER_LOOKUP).map(|part| self.lost_segments(part))).await {
+                found.extend(lost?);
+            }
+        }
+        found.extend(self.unlisted_segments(&unlisted).await?);
+        let mut incomplete = IncompleteReplicas::new();
+        for (key, discrepancy) in found {
+            incomplete.entry(key).or_insert_with(|| self.describe(key)).discrepancies.push(discrepancy);
+        }
+        Ok(incomplete)
+    }
+
+    fn describe(&self, key: PartitionKey) -> IncompleteReplica {
+        let Some((core, state)) = self.state(key) else {
+            // After corruption, recovery itself quarantines the replica and keeps the old files.
+            return IncompleteReplica {
+                blocks_recovery: !self.has_corrupt_checkpoints,
+                ..Default::default()
+            };
+        };
+        IncompleteReplica {
+            discrepancies: Vec::new(),
+            blocks_recovery: !state.quarantined && self.journaled.extends(state),
+            backlog_core: (!state.deferred.is_empty()).then_some(core),
+        }
+    }
+
+    /// Whether neither retention nor compaction may have removed the segment at `base`.
+    fn is_needed(&self, state: &PartitionState, base: Offset) -> bool {
+        let end = state.segments.end_of(base);
+        end > state.log_start
+            && !self.journaled.is_deleted(state.key, state.generation, (base, end))
+            && !self.swaps.iter().any(|swap| swap.key == state.key && (swap.base..swap.end).contains(&base))
+    }
+
+    fn lost_backlog(&self, core: CoreId, state: &PartitionState) -> impl Iterator<Item = &Discrepancy> {
+        let is_spanned = move |incarnation: &u64| {
+            state.deferred.as_slice().iter().any(|range| {
+                (range.first.incarnation..=range.last.incarnation).contains(incarnation)
+                    && self.is_needed(state, range.segment)
+            })
+        };
+        self.shards[&core].lost_backlog.iter().filter(move |(file, _)| is_spanned(file)).map(|(_, lost)| lost)
+    }
+
+    /// `expected` has the partition, base offset and minimum length of each segment.
+    async fn lost_segments(
+        &self,
+        expected: &[(PartitionKey, Offset, u64)],
+    ) -> DiskResult<Vec<(PartitionKey, Discrepancy)>> {
+        let name = |key, base| FileName::partition_dir(key).join(SegmentFile::Log.name(base));
+        let lengths =
+            self.disk.lengths(expected.iter().map(|&(key, base, _)| name(key, base)).collect()).await?;
+        let lost = expected.iter().zip(lengths).filter_map(|(&(key, base, bytes), found)| {
+            let kind = DiscrepancyKind::of_length(found, bytes)?;
+            Some((key, Discrepancy { file: name(key, base), kind }))
+        });
+        Ok(lost.collect())
+    }
+
+    /// Finds the first segment of each partition that has files but no state.
+    async fn unlisted_segments(
+        &self,
+        keys: &BTreeSet<PartitionKey>,
+    ) -> DiskResult<Vec<(PartitionKey, Discrepancy)>> {
+        let (mut found, may_be_new) = (Vec::new(), self.may_have_new_partitions());
+        for topic in keys.iter().map(|key| key.topic).collect::<BTreeSet<_>>() {
+            for dir in self.disk.list(&FileName::topic_dir(topic)).await? {
+                let key = dir.name.base().parse().ok().map(|index| PartitionKey { topic, index });
+                let Some(key) = key.filter(|key| dir.is_dir && keys.contains(key)) else { continue };
+                let entries = self.disk.list(&dir.name).await?;
+                // Only a clean shutdown writes this file.
+                let was_closed = entries.iter().any(|entry| entry.name.base() == PARTITION_METADATA);
+                if may_be_new && !was_closed && self.state(key).is_none() {
+                    continue;
+                }
+                let first = entries.into_iter().find(|entry| {
+                    entry.len > 0
+                        && matches!(SegmentFile::parse(entry.name.base()), Some((_, SegmentFile::Log)))
+                });
+                found.extend(
+                    first.map(|entry| {
+                        (key, Discrepancy { file: entry.name, kind: DiscrepancyKind::Unlisted })
+                    }),
+                );
+            }
+        }
+        Ok(found)
+    }
+
+    /// Whether a crash explains the files of a partition that is in no checkpoint: the journals are known to be
+    /// complete, or the partition's first frames may have been unflushed or corrupt.
+    fn may_have_new_partitions(&self) -> bool {
+        let shards = || self.shards.values();
+        let is_complete = shards().all(|shard| shard.is_current) && shards().any(|shard| shard.has_frames);
+        let may_lack_frames =
+            shards().any(|shard| shard.has_relaxed_lane) || !self.journaled.corrupt.is_empty();
+        !self.has_corrupt_checkpoints
+            && shards().all(|shard| shard.lost.is_empty())
+            && (is_complete || may_lack_frames)
+    }
+}
+
+/// The length that a segment's file must have, or `None` if the file is not needed. That is the case if the checkpoint
+/// holds all its bytes, or if its end is already quarantined as corrupt.
+fn minimum_length(state: &PartitionState, segment: &Segment) -> Option<u64> {
+    let is_active = segment.base == state.segments.active().base;
+    let bytes = u64::from(segment.bytes) - if is_active { state.open.len() as u64 } else { 0 };
+    let mut corrupt = state.corrupt_ranges.as_slice().iter().filter(|range| range.segment == segment.base);
+    if bytes == 0 || corrupt.any(|range| u64::from(range.end_position) >= bytes) {
+        return None;
+    }
+    Some(state.deferred.written_parts(segment.base, 0..bytes).last().map_or(0, |part| part.end))
+}

@@ -1,0 +1,222 @@
+//! Applies one journal entry to its partition during recovery.
+
+use base::io::{Disk, DiskResult};
+use base::record::{EndMarker, HEADER_BYTES};
+use base::{Bug, CoreId, Now, Offset, planted};
+
+use super::report::RecoveryReport;
+use super::state::Recovery;
+use crate::journal::{BatchPlacement, EntryKind, HighWatermarkEntry, JournalEntry, Lane, LogEnd};
+use crate::log::segments::{Applied, BatchLocation};
+use crate::partition::hosted::Partition;
+use crate::partition::tail::{TailBatch, TailBatchLayout};
+use crate::shard::context::env::ShardEnv;
+use crate::shard::write::commit::extents::recover_extent;
+use crate::shard::write::journal::flight::slices_of;
+
+/// Identifies the frame that an entry comes from.
+#[derive(Clone, Copy)]
+pub(super) struct FrameOrigin {
+    pub(super) core: CoreId,
+    pub(super) lane: Lane,
+    pub(super) sequence: u64,
+}
+
+impl<D: Disk> Recovery<D> {
+    /// Whether unflushed frames of `lane` explain a gap in a partition's log. The durable lane has such frames only if
+    /// a release without lanes wrote it.
+    fn is_unflushed_loss(&self, lane: Lane, partition: &Partition<D>) -> bool {
+        // The topic may have become durable since its records entered the relaxed lane.
+        let has_no_other_cause = lane == Lane::Relaxed && self.report.frames_corrupt == 0;
+        self.lost_unflushed[lane] && (partition.settings.is_relaxed() || has_no_other_cause)
+    }
+
+    /// Whether an entry in a frame above the flush mark may be applied. An extent qualifies only if its blocks reached
+    /// the segment. If they did not, the partition's log ends before that extent.
+    pub(super) async fn is_entry_complete(
+        &mut self,
+        core: CoreId,
+        entry: &JournalEntry<'_>,
+    ) -> DiskResult<bool> {
+        let place = &entry.place;
+        let Some(extent) = entry.extent() else { return Ok(true) };
+        if self.ended.contains_key(&place.key) || !self.continues_log(core, place) {
+            return Ok(true);
+        }
+        self.report.extents_read += 1;
+        let topic = self.shards[&self.owner[&place.key]].inner.env.topic_name(place.key);
+        if planted(Bug::ResurrectRecycled) || recover_extent(&self.disk, &topic, place, &extent).await? {
+            return Ok(true);
+        }
+        self.report.extents_torn += 1;
+        self.ended.insert(place.key, Lane::Durable);
+        Ok(false)
+    }
+
+    /// Whether an entry at `place` would be the next batch of its partition.
+    pub(super) fn continues_log(&self, core: CoreId, place: &BatchPlacement) -> bool {
+        let Some(owner) = self.owner.get(&place.key) else { return false };
+        if self.old_owner.get(&place.key).is_some_and(|old| *old != core) {
+            return false;
+        }
+        let table = self.shards[owner].inner.table.borrow();
+        table.by_key(place.key).is_some_and(|p| {
+            p.generation == place.generation && !p.quarantined && p.head.end() == place.base_offset
+        })
+    }
+
+    /// Checks a log end offset that a frame recorded for the frame before it. A recovered log that ends earlier has
+    /// lost records in a corrupt or unflushed frame.
+    pub(super) fn check_log_end(&mut self, origin: FrameOrigin, recorded: &LogEnd) {
+        let FrameOrigin { core, lane, sequence } = origin;
+        let key = recorded.key();
+        let Some(owner) = self.owner.get(&key) else { return };
+        let is_from_other_core = self.old_owner.get(&key).is_some_and(|old| *old != core);
+        let mut table = self.shards[owner].inner.table.borrow_mut();
+        let Some(slot) = table.slot(key) else { return };
+        let Some(partition) = table.partition(slot) else { return };
+        let end = if is_from_other_core { Offset(i64::MAX) } else { partition.head.end() };
+        let is_recovered = (recorded.generation(), recorded.end()) <= (partition.generation, end);
+        if is_recovered || partition.quarantined || self.ended.contains_key(&key) {
+            return;
+        }
+        if self.is_unflushed_loss(lane, partition) {
+            self.ended.insert(key, lane);
+        } else {
+            quarantine(&self.shards[owner].inner.env, partition, sequence, &mut self.report);
+        }
+    }
+
+    /// Restores a high watermark from a frame or checkpoint, regardless of which core owned the partition then.
+    pub(super) fn restore_high_watermark(&mut self, watermark: &HighWatermarkEntry) {
+        let Some(owner) = self.owner.get(&watermark.key()) else { return };
+        let mut table = self.shards[owner].inner.table.borrow_mut();
+        if let Some(slot) = table.slot(watermark.key())
+            && let Some(partition) = table.partition(slot)
+        {
+            partition.recover_high_watermark(watermark);
+        }
+    }
+
+    /// Applies an entry, unless its partition already has it or the entry does not continue the partition's log.
+    /// `chunks` holds the bytes of the entry's frame.
+    pub(super) fn apply(&mut self, origin: FrameOrigin, entry: &JournalEntry<'_>, chunks: &[D::Chunk]) {
+        let FrameOrigin { core, lane, sequence } = origin;
+        let place = &entry.place;
+        let Some(owner) = self.owner.get(&place.key) else { return };
+        // Only the journal of the core that stored the partition's state may extend its log.
+        let is_from_other_core = self.old_owner.get(&place.key).is_some_and(|old| *old != core);
+        let shard = self.shards[owner].clone();
+        let mut table = shard.inner.table.borrow_mut();
+        let Some(slot) = table.slot(place.key) else { return };
+        let now = Now { wall: place.appended_at, ..shard.inner.clock.now() };
+        let Some(partition) = table.partition(slot) else { return };
+        if is_from_other_core || place.generation != partition.generation || entry.kind == EntryKind::State {
+            // A lower generation predates a truncation or a move to another core. A higher one means that the state
+            // entry which started it was lost to corruption.
+            if place.generation > partition.generation && !partition.quarantined {
+                quarantine(&shard.inner.env, partition, sequence, &mut self.report);
+            }
+            return;
+        }
+        self.old_owner.entry(place.key).or_insert(core);
+        if entry.kind == EntryKind::LogStart {
+            // This also applies to a quarantined partition, so that deleted records stay deleted.
+            if place.base_offset <= partition.head.end() {
+                partition.offsets.raise_log_start(place.base_offset);
+            } else if let Some(lost) =
+                Lane::ALL.into_iter().find(|lane| self.is_unflushed_loss(*lane, partition))
+            {
+                // The deleted records were never flushed and are lost. Keep the maximum, because of two concurrent
+                // deletions the later one may have the lower offset.
+                let start = self.resume_offsets.entry(place.key).or_default();
+                *start = place.base_offset.max(*start);
+                self.ended.insert(place.key, lost);
+            } else {
+                partition.offsets.raise_log_start(partition.head.end());
+                // Consumers could see offsets up to this one, so appending below it would reuse offsets.
+                if !partition.quarantined {
+                    quarantine(&shard.inner.env, partition, sequence, &mut self.report);
+                }
+            }
+            return;
+        }
+        // A durable batch after lost relaxed ones was acknowledged, so it must not be dropped silently.
+        if partition.quarantined
+            || self.ended.get(&place.key).is_some_and(|lost| *lost == Lane::Durable || lane == Lane::Relaxed)
+        {
+            return;
+        }
+        let Some(header) = entry.header() else { return };
+        let Some(bytes) = header.total_bytes() else { return };
+        let at =
+            u32::try_from(place.position).map(|position| BatchLocation { segment: place.segment, position });
+        let interval = partition.settings.index_interval_bytes;
+        let applied = at.ok().map(|at| partition.head.apply(header, at, now, interval));
+        match applied {
+            Some(Ok(Applied::Already)) => return,
+            Some(Ok(_)) => partition.offsets.append_to(partition.head.end()),
+            // Earlier batches of this relaxed topic were never flushed and are lost.
+            Some(Err(_)) if self.is_unflushed_loss(lane, partition) => {
+                self.ended.insert(place.key, lane);
+                return;
+            }
+            Some(Err(_)) | None => {
+                quarantine(&shard.inner.env, partition, sequence, &mut self.report);
+                return;
+            }
+        }
+        let end = match header.attributes().is_control() && !planted(Bug::ReplayWithoutMarkers) {
+            true => entry.payload.get(HEADER_BYTES..).and_then(|records| EndMarker::read(header, records)),
+            false => None,
+        };
+        if !planted(Bug::ReplayWithoutProducers) {
+            partition.producers.apply_with(header, end);
+        }
+        if !planted(Bug::ReplayWithoutEpochs) {
+            partition.epochs.assign(place.leader_epoch, place.base_offset);
+        }
+        let held = if entry.kind == EntryKind::Extent {
+            TailBatchLayout::HeadAndTail
+        } else {
+            TailBatchLayout::Whole
+        };
+        // Sequence numbers of different lanes and cores are not comparable.
+        let commit = self.report.frames;
+        partition.on_durable(TailBatch {
+            base_offset: place.base_offset,
+            last_offset: place.last_offset,
+            max_timestamp: header.max_timestamp(),
+            segment: place.segment,
+            position: place.position as u32,
+            bytes: bytes as u32,
+            sequence: commit,
+            source: None,
+            slices: slices_of(chunks, entry.at, entry.payload.len()),
+            layout: held,
+        });
+        shard.inner.buffer.add_frame(commit, Vec::new(), bytes);
+        shard.inner.buffer.mark_dirty(&mut table, slot);
+        shard.inner.buffer.force(0, [slot]);
+        self.report.batches += 1;
+        self.report.extents += u64::from(held == TailBatchLayout::HeadAndTail);
+        self.report.bytes += entry.payload.len() as u64;
+    }
+}
+
+/// Quarantines a partition whose journal entries do not continue its recovered log.
+fn quarantine<D: Disk>(
+    env: &ShardEnv<D>,
+    partition: &mut Partition<D>,
+    sequence: u64,
+    report: &mut RecoveryReport,
+) {
+    tracing::error!(
+        topic = %env.topic_name(partition.key),
+        partition = %partition.key,
+        sequence,
+        "quarantined a partition with records missing from the journal; its data is kept, but it rejects appends"
+    );
+    partition.quarantined = true;
+    report.partitions_quarantined.push(partition.key);
+}

@@ -1,0 +1,162 @@
+//! The last steps of recovery: writes checkpoints that supersede the journals, and sets corrupt journal files aside.
+
+use std::collections::BTreeSet;
+
+use base::io::{Disk, DiskResult, FileName};
+use base::{CoreId, Offset, PartitionKey};
+use rustc_hash::FxHashMap;
+
+use super::numbering::restart_lanes;
+use super::removed_cores;
+use super::replay::set_aside_name;
+use super::state::Recovery;
+use crate::journal::{Lane, PerLane};
+use crate::log::names::SegmentFile;
+use crate::partition::segment_writer::ActiveSegment;
+use crate::partition::stored::PartitionState;
+
+impl<D: Disk> Recovery<D> {
+    /// Rolls a new segment for each log whose start offset equals its end offset. The old segment's files may already
+    /// be deleted, and batches appended after its missing beginning could not be found.
+    pub(super) fn roll_emptied_logs(&self) {
+        for shard in self.shards.values() {
+            let now = shard.inner.clock.now();
+            let mut table = shard.inner.table.borrow_mut();
+            for partition in table.iter_mut() {
+                if let Some(start) =
+                    self.resume_offsets.get(&partition.key).filter(|_| !partition.quarantined)
+                {
+                    partition.offsets.reset_to(*start);
+                    partition.head.skip_to(*start, now);
+                    partition.written.skip_to(*start, now);
+                    partition.segment = ActiveSegment::new(*start);
+                }
+                let end = partition.written.end();
+                let emptied = partition.offsets.log_start() == end && partition.head.end() == end;
+                if emptied && !partition.quarantined && partition.written.active().bytes > 0 {
+                    partition.head.roll(now);
+                    partition.written.roll(now);
+                    let base = partition.written.active().base;
+                    partition.head.drop_before(base);
+                    partition.written.drop_before(base);
+                    partition.segment = ActiveSegment::new(base);
+                }
+                partition.deferred.clip(&partition.written);
+            }
+        }
+    }
+
+    /// Deletes files of truncated segments that a crash left on disk. Quarantined partitions keep all their files.
+    pub(super) async fn remove_truncated_segments(&self) -> DiskResult<()> {
+        for key in &self.restored_from_journal {
+            let (bases, end): (BTreeSet<Offset>, Offset) = {
+                let table = self.shards[&self.owner[key]].inner.table.borrow();
+                let Some(partition) = table.by_key(*key).filter(|p| !p.quarantined) else { continue };
+                (partition.written.iter().map(|segment| segment.base).collect(), partition.written.end())
+            };
+            let dir = FileName::partition_dir(*key);
+            let mut stale = self.disk.list(&dir).await?;
+            stale.retain(|entry| match SegmentFile::parse(entry.name.base()) {
+                // Keep the snapshots of segments that compaction merged.
+                Some((base, SegmentFile::Snapshot)) => base > end,
+                Some((base, _)) => Some(&base) > bases.first() && !bases.contains(&base),
+                None => false,
+            });
+            for entry in &stale {
+                self.disk.remove(&entry.name).await?;
+            }
+            if !stale.is_empty() {
+                self.disk.sync_dir(&dir).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes new checkpoints for every core. Either of a core's two checkpoints can be lost, so a moved partition is
+    /// written to both checkpoints of its new core, under a higher generation, before its old core drops it.
+    pub(super) async fn checkpoint(&mut self) -> DiskResult<()> {
+        // Once the new checkpoints cover the corrupt frames, these marker files are the only record of the corruption.
+        for file in &self.corrupt_files {
+            self.disk.replace(&set_aside_name(file), Vec::new()).await?;
+        }
+        // A moved partition is written by its new core, but its old core's checkpoint may refer to its segments first.
+        // So make all segments and their directory entries durable now.
+        for shard in self.shards.values() {
+            shard.inner.files.flush_written().await?;
+        }
+        let mut leaving: FxHashMap<CoreId, Vec<PartitionState>> = FxHashMap::default();
+        let found = self.old_owner.iter().map(|(key, core)| (*key, *core));
+        let previous_owners: BTreeSet<(PartitionKey, CoreId)> =
+            found.chain(self.stale_owners.iter().copied()).collect();
+        for (key, old_core) in &previous_owners {
+            let Some(owner) = self.owner.get(key).filter(|owner| *owner != old_core) else { continue };
+            let shard = &self.shards[owner];
+            let mut table = shard.inner.table.borrow_mut();
+            let Some(slot) = table.slot(*key) else { continue };
+            let Some(partition) = table.partition(slot) else { continue };
+            leaving.entry(*old_core).or_default().push(partition.to_state());
+            partition.generation += 1;
+        }
+        let skips = self.has_abandoned_frames || !self.corrupt_files.is_empty();
+        let positions = PerLane::from_fn(|lane| self.numbering[lane].restart(skips));
+        self.shards.values().for_each(|shard| restart_lanes(shard, positions));
+        let moved = !leaving.is_empty();
+        self.checkpoint_all(&leaving).await?;
+        // Overwrite the older checkpoint too if falling back to it would be unsafe. It must not depend on files that
+        // compaction replaced, on a journal file that is set aside, or on a frame that is abandoned or lacks its
+        // extents, because the next journal file implies that all frames before its first are durable. Nor may it
+        // expose a partition state newer than the one from which that partition now continues on another core.
+        let torn =
+            Lane::ALL.iter().any(|lane| self.numbering[*lane].leaves_gap()) || self.report.extents_torn > 0;
+        // A retained journal file can be released only when neither checkpoint lists it.
+        let had_backlog = self.old_checkpoints.values().any(|checkpoint| !checkpoint.retained.is_empty());
+        if moved || torn || had_backlog || self.has_orphaned_states || !self.swaps.is_empty() || skips {
+            self.checkpoint_all(&leaving).await?;
+        }
+        if moved {
+            self.checkpoint_all(&FxHashMap::default()).await?;
+        }
+        for file in &self.swaps {
+            self.disk.remove(file).await?;
+            if let Some(dir) = file.parent() {
+                self.disk.sync_dir(&dir).await?;
+            }
+        }
+        for core in self.removed_cores() {
+            let generation = self.old_checkpoints[&core].generation;
+            removed_cores::write_empty_checkpoints(&self.disk, core, generation, positions).await?;
+        }
+        for file in &self.corrupt_files {
+            let Some(dir) = file.parent() else { continue };
+            self.disk.rename(file, &set_aside_name(file)).await?;
+            self.disk.sync_dir(&dir).await?;
+        }
+        for core in self.removed_cores() {
+            removed_cores::remove_journal(&self.disk, core).await?;
+            if !self.has_set_aside_files(core) {
+                self.disk.remove(&FileName::core_dir(core)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The cores that have a directory but are no longer in use.
+    fn removed_cores(&self) -> impl Iterator<Item = CoreId> {
+        self.old_checkpoints.keys().copied().filter(|core| !self.shards.contains_key(core))
+    }
+
+    /// Whether a core's directory must be kept because it contains a journal file that was set aside.
+    fn has_set_aside_files(&self, core: CoreId) -> bool {
+        self.cores_with_corrupt_files.contains(&core)
+            || self.corrupt_files.iter().any(|file| file.parent() == Some(FileName::core_dir(core)))
+    }
+
+    /// Writes a checkpoint for every core, including the partitions that are `leaving` it.
+    async fn checkpoint_all(&self, leaving: &FxHashMap<CoreId, Vec<PartitionState>>) -> DiskResult<()> {
+        for shard in self.shards.values() {
+            let leaving = leaving.get(&shard.inner.env.core).map_or(&[][..], Vec::as_slice);
+            shard.inner.checkpointer.checkpoint_with(leaving).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,141 @@
+//! Decides how recovery continues when files are missing, shortened or stale.
+//!
+//! An only copy must stay as it is, so that restoring the files brings every record back. Recovery therefore fails
+//! wherever it would have to write to that copy or release its journal.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::io::{Disk, FileName};
+use base::{CoreId, PartitionKey};
+
+use super::error::{LossPolicy, RecoveryError};
+use super::state::Recovery;
+use super::strays::STRAY_SHARD;
+use crate::journal::JournalEntry;
+use crate::log::names::SegmentFile;
+use crate::partition::assignment::HostedPartition;
+use crate::shard::startup::inventory::check::DirectoryCheck;
+use crate::shard::startup::inventory::discrepancy::{DISCREPANCY_REMEDY, Discrepancy, DiscrepancyKind};
+use crate::shard::startup::inventory::replicas::IncompleteReplicas;
+use crate::shard::write::checkpoint::newest::NewestCheckpoint;
+
+/// A lost directory can affect thousands of replicas. `ringlog log verify` lists them all.
+const REPLICAS_LOGGED_MAX: usize = 100;
+
+/// Checks the directory before recovery changes it. Notes each shard's loss in `checkpoints`, and returns the replicas
+/// that must stay offline, and the partitions that have state entries in a journal.
+pub(super) async fn check_files<D: Disk>(
+    disk: &D,
+    checkpoints: &mut BTreeMap<CoreId, NewestCheckpoint>,
+    hosted: &[HostedPartition],
+    has_other_copy: impl Fn(PartitionKey) -> bool,
+    policy: LossPolicy,
+) -> Result<(IncompleteReplicas, BTreeSet<PartitionKey>), RecoveryError> {
+    let is_only_copy = |key| policy == LossPolicy::Refuse || !has_other_copy(key);
+    let keys: Vec<_> = hosted.iter().map(|partition| partition.key).collect();
+    let check = DirectoryCheck::run(disk, checkpoints).await?;
+    if let Some((_, lost)) = check.lost_files().next()
+        && (policy == LossPolicy::Refuse || keys.iter().copied().any(is_only_copy))
+    {
+        return Err(RecoveryError::Incomplete(lost.clone()));
+    }
+    let (incomplete, with_states) = check.incomplete_replicas(disk, checkpoints, &keys, policy).await?;
+    let affected = hosted.iter().filter_map(|partition| Some((partition, incomplete.get(&partition.key)?)));
+    for (partition, replica) in affected.clone() {
+        let needs_journal = replica.blocks_recovery || replica.backlog_core.is_some();
+        // A change of cores backfills the replica, which would replace its missing records with zeros.
+        let needs_backfill = replica.backlog_core.is_some_and(|core| core != partition.core);
+        if needs_backfill || needs_journal && is_only_copy(partition.key) {
+            return Err(RecoveryError::Incomplete(replica.discrepancies[0].clone()));
+        }
+    }
+    let (offline, replicated): (Vec<_>, Vec<_>) =
+        affected.partition(|(partition, _)| is_only_copy(partition.key));
+    for (partition, replica) in offline.into_iter().chain(replicated).take(REPLICAS_LOGGED_MAX) {
+        let outcome = if is_only_copy(partition.key) {
+            "the partition is offline, because this is its only copy"
+        } else {
+            "the replica leaves the ISR until it is copied from an intact leader. If there is none"
+        };
+        tracing::error!(
+            topic = partition.topic_name,
+            partition = partition.key.index,
+            incomplete_replicas = incomplete.len(),
+            "{}; {outcome}: {DISCREPANCY_REMEDY}",
+            replica.discrepancies[0]
+        );
+    }
+    for (core, lost) in check.lost_files() {
+        checkpoints
+            .entry(core)
+            .or_default()
+            .loss
+            .get_or_insert_with(|| RecoveryError::Incomplete(lost.clone()));
+    }
+    check.forget_removed_shards(disk).await?;
+    Ok((incomplete, with_states))
+}
+
+impl<D: Disk> Recovery<D> {
+    /// Marks the incomplete replicas. Call it after the state entries are applied, and before any batch is.
+    pub(super) fn mark_incomplete(&mut self, incomplete: &IncompleteReplicas) {
+        for (&key, replica) in incomplete {
+            if replica.blocks_recovery {
+                self.quarantine(key);
+            }
+            let Some(owner) = self.owner.get(&key) else { continue };
+            let mut table = self.shards[owner].inner.table.borrow_mut();
+            if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
+                partition.incomplete = true;
+            }
+        }
+    }
+
+    /// Checks that the segment of a journaled extent exists, which no checkpoint can show. The file's name was durable
+    /// before the extent was written, and so is its length if the frame `is_flushed`.
+    pub(super) async fn check_extent_file(
+        &mut self,
+        core: CoreId,
+        entry: &JournalEntry<'_>,
+        is_flushed: bool,
+        policy: LossPolicy,
+    ) -> Result<(), RecoveryError> {
+        let place = &entry.place;
+        let Some(extent) = entry.extent().filter(|_| self.continues_log(core, place)) else { return Ok(()) };
+        // The previous run may have deleted the files of a stray, or set them aside.
+        if self.owner[&place.key] == STRAY_SHARD {
+            return Ok(());
+        }
+        let file = FileName::partition_dir(place.key).join(SegmentFile::Log.name(place.segment));
+        if !self.extent_files.contains_key(&file) {
+            let length = self.disk.lengths(vec![file.clone()]).await?.pop().flatten();
+            self.extent_files.insert(file.clone(), length);
+        }
+        let expected = if is_flushed { extent.at + extent.middle as u64 } else { 0 };
+        let Some(kind) = DiscrepancyKind::of_length(self.extent_files[&file], expected) else {
+            return Ok(());
+        };
+        self.journaled.read(&self.disk, core, &self.coverage[&core], policy).await?;
+        if self.journaled.is_deleted(place.key, place.generation, (place.segment, place.last_offset)) {
+            return Ok(());
+        }
+        let lost = Discrepancy { file, kind };
+        if policy != LossPolicy::Replicate {
+            return Err(RecoveryError::Incomplete(lost));
+        }
+        tracing::error!("{lost}; the replica leaves the ISR until it has caught up with the leader");
+        self.quarantine(place.key);
+        Ok(())
+    }
+
+    fn quarantine(&mut self, key: PartitionKey) {
+        let Some(owner) = self.owner.get(&key) else { return };
+        let mut table = self.shards[owner].inner.table.borrow_mut();
+        if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot))
+            && !std::mem::replace(&mut partition.quarantined, true)
+        {
+            self.report.partitions_quarantined.push(key);
+            self.has_missing_files = true;
+        }
+    }
+}

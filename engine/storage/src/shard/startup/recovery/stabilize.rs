@@ -1,0 +1,89 @@
+//! Ensures that every later start reads the same journal contents as this one.
+//!
+//! Recovery truncates and deletes segments before its checkpoints are durable. If it is interrupted and the next start
+//! found more or fewer frames, that start would depend on data that no longer exists.
+
+use std::ops::Range;
+
+use base::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX, write_again};
+use zerocopy::IntoBytes;
+
+use super::error::RecoveryError;
+use super::read_frame::ReadFrame;
+use super::replay::{FrameReader, set_aside_name};
+use super::replay_file::{ReplayFile, SkippedBlocks};
+use crate::journal::{EntryKind, Lane};
+
+impl<D: Disk> FrameReader<D> {
+    /// Rewrites the header of every journal file that has a predecessor. The header determines which frames of older
+    /// files are abandoned. If its flush had failed, those frames would reappear after a power loss.
+    pub(super) async fn rewrite_headers(&self) -> DiskResult<()> {
+        let has_own_header =
+            |file: &&ReplayFile<D>| self.end.reconstructed_headers().all(|other| *other != file.name);
+        let successors = self.files.iter().skip(usize::from(!self.skipped_older_files));
+        for file in successors.filter(has_own_header) {
+            let header = file.header.as_bytes();
+            if self.lane == Lane::Durable {
+                write_again(&self.disk, &file.handle, 0, header).await?;
+                continue;
+            }
+            // Direct and buffered writes never share a file.
+            let mut block = self.disk.take(BLOCK).unwrap_or_else(|| self.disk.take_beside(BLOCK));
+            block[..BLOCK].fill(0);
+            block[..header.len()].copy_from_slice(header);
+            self.disk.write_durably(&file.handle, 0, self.disk.seal(block, BLOCK)).await?;
+        }
+        Ok(())
+    }
+
+    /// Rewrites the partition state entries above the flush mark and the frames before them, so that a truncation
+    /// recorded there cannot be undone.
+    pub(super) async fn rewrite_unflushed_states(&self) -> Result<(), RecoveryError> {
+        let Some((file, range)) = self.files.back().zip(self.unflushed_states_range().await?) else {
+            return Ok(());
+        };
+        for at in range.clone().step_by(IO_BYTES_MAX) {
+            let bytes = (range.end - at).min(IO_BYTES_MAX as u64) as usize;
+            let chunk = self.disk.read(&file.handle, at, bytes).await?;
+            if chunk.len() < bytes {
+                return Err(DiskError::found(DiskOp::Read, file.name.clone()).into());
+            }
+            self.disk.write(&file.handle, at, chunk).await?;
+        }
+        Ok(self.disk.flush(&file.handle).await?)
+    }
+
+    /// Returns the byte range of the last file from its first frame above the flush mark to its last frame with a state
+    /// entry. That file's header already proves the earlier files durable.
+    async fn unflushed_states_range(&self) -> Result<Option<Range<u64>>, RecoveryError> {
+        let (mut ahead, mut frames, mut states_end) = (self.fork(), Vec::new(), 0);
+        while let Some(frame) = ahead.next().await? {
+            let ReadFrame::Frame { sequence, view, .. } = frame else { continue };
+            let has_state = view.entries().any(|entry| entry.kind == EntryKind::State);
+            let bytes = view.header.disk_bytes() as u64;
+            if ahead.files.len() == 1 {
+                frames.push((sequence, ahead.position - bytes));
+                states_end = if has_state { ahead.position } else { states_end };
+            }
+        }
+        let first = frames.into_iter().find(|(sequence, _)| *sequence > ahead.end.flush_mark);
+        Ok(first.map(|(_, position)| position..states_end).filter(|bytes| !bytes.is_empty()))
+    }
+
+    /// Sets aside and returns the files that have an unreadable header and no frames to replay. Such a header may mark
+    /// frames as abandoned that this start replays. No later start may read that header once those frames have
+    /// truncated segments.
+    pub(super) async fn set_aside_unreadable(&mut self) -> DiskResult<Vec<SkippedBlocks>> {
+        let has_no_frame =
+            |skipped: &mut SkippedBlocks| self.files.iter().all(|file| file.name != skipped.file);
+        let unreadable: Vec<SkippedBlocks> = self.end.skipped.extract_if(.., has_no_frame).collect();
+        for SkippedBlocks { file, .. } in &unreadable {
+            self.disk.rename(file, &set_aside_name(file)).await?;
+            self.end.to_set_aside.retain(|other| other != file);
+        }
+        if !unreadable.is_empty() {
+            self.disk.sync_dir(&FileName::core_dir(self.core)).await?;
+        }
+        Ok(unreadable)
+    }
+}

@@ -1,0 +1,88 @@
+//! Sets aside stray replicas: those that a log directory stores although the metadata does not assign them to it.
+//!
+//! The new checkpoints omit them, which gives up their open blocks, journal entries and backlog. So they are replayed
+//! into an extra shard first, like partitions that change cores. That shard writes no checkpoint.
+
+use std::collections::BTreeSet;
+
+use base::io::{Disk, DiskResult, FileName};
+use base::{CoreId, Now, Offset};
+use metadata::config::TopicSettings;
+
+use super::state::Recovery;
+use crate::journal::JournalEntry;
+use crate::log::set_aside::SetAsideReason;
+use crate::partition::assignment::HostedPartition;
+use crate::partition::hosted::Partition;
+use crate::partition::stored::PartitionState;
+use crate::shard::components::Shard;
+use crate::shard::context::env::UNKNOWN_TOPIC;
+use crate::shard::context::settings::CoreState;
+
+/// The key of the extra shard in [`Recovery::shards`].
+pub(super) const STRAY_SHARD: CoreId = CoreId(u16::MAX);
+
+impl<D: Disk> Recovery<D> {
+    /// Adds the partition of a state that `core` stored to the recovery, if it is a stray.
+    pub(super) async fn adopt_stray(&mut self, core: CoreId, state: &PartitionState) -> DiskResult<()> {
+        let key = state.key;
+        let Some(image) = self.strays.image_if_stray(key).filter(|_| !self.owner.contains_key(&key)) else {
+            return Ok(());
+        };
+        let had_files = state.segments.bytes() > state.open.len() as u64;
+        if had_files && self.disk.list(&FileName::partition_dir(key)).await?.is_empty() {
+            // The previous run has deleted the replica or set it aside.
+            return Ok(());
+        }
+        let hosted = HostedPartition {
+            key,
+            topic_name: image.topic_by_id(key.topic).map_or(UNKNOWN_TOPIC, |topic| &topic.name).to_owned(),
+            core,
+            leader_epoch: state.epochs.latest().unwrap_or_default(),
+            settings: TopicSettings::default(),
+        };
+        let shard = self.shards.entry(STRAY_SHARD).or_insert_with(|| {
+            let partitions = Vec::new();
+            let empty =
+                CoreState { core, next_sequence: 1, incarnation: 0, checkpoint_generation: 0, partitions };
+            Shard::assemble(self.disk.clone(), empty, Now::default())
+        });
+        shard.inner.env.retain_topic_name(&hosted);
+        let mut table = shard.inner.table.borrow_mut();
+        let partition = Partition::from_state(hosted, state.clone(), table.shared_settings());
+        table.insert(partition);
+        self.owner.insert(key, STRAY_SHARD);
+        self.old_owner.insert(key, core);
+        // The older checkpoint must not bring the replica back without its files.
+        self.has_orphaned_states = true;
+        Ok(())
+    }
+
+    /// Adopts a stray that was created after the checkpoint, if `entry` holds its first batch.
+    pub(super) async fn adopt_new_stray(&mut self, core: CoreId, entry: &JournalEntry<'_>) -> DiskResult<()> {
+        let place = &entry.place;
+        if place.base_offset != Offset::ZERO
+            || self.owner.contains_key(&place.key)
+            || entry.header().is_none()
+        {
+            return Ok(());
+        }
+        let state = PartitionState::new(place.key, place.leader_epoch);
+        if state.generation == place.generation { self.adopt_stray(core, &state).await } else { Ok(()) }
+    }
+
+    /// Call this once the segments are complete, and before the new checkpoints.
+    pub(super) async fn set_aside_strays(&mut self) -> DiskResult<()> {
+        let Some(shard) = self.shards.remove(&STRAY_SHARD) else { return Ok(()) };
+        let keys: BTreeSet<_> = shard.inner.table.borrow().iter().map(|partition| partition.key).collect();
+        self.report.partitions_quarantined.retain(|key| !keys.contains(key));
+        for key in keys {
+            self.owner.remove(&key);
+            let is_known =
+                self.strays.image_if_stray(key).is_some_and(|image| image.partition(key).is_some());
+            let reason = if is_known { SetAsideReason::Reassigned } else { SetAsideReason::Orphaned };
+            shard.inner.set_aside.move_replica(key, reason).await?;
+        }
+        Ok(())
+    }
+}

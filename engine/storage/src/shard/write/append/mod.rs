@@ -1,0 +1,13 @@
+//! Checks batches against producer state, assigns their offsets and adds them to the open frame.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `state` | The `Appender` type, its state and its invariants |
+//! | `batch` | The append path: adds a validated record batch to the open journal frame |
+//! | `storage_refusals` | Idempotent batches that were refused with a storage error, and that their producers will retry |
+//! | `transactions` | The partition side of transactions: verification, markers and open transactions (KIP-98) |
+
+pub(in crate::shard) mod batch;
+pub(in crate::shard) mod state;
+pub(in crate::shard) mod storage_refusals;
+pub(in crate::shard) mod transactions;

@@ -1,0 +1,172 @@
+//! Decides when to backfill, and which partitions.
+//!
+//! The oldest ranges come first, so journal files are released in order. Old files also hold the fewest live bytes,
+//! because retention has already deleted the records of short-lived topics.
+
+use std::time::Duration;
+
+use base::io::{BLOCK, Disk, DiskResult};
+use base::{Instant, Site, buggify};
+use futures_util::future::join_all;
+
+use super::state::Backfiller;
+use super::step::{STEP_BYTES, SpaceBudget};
+use crate::shard::disk::transfer::yield_now;
+use crate::shard::write::backlog::read::Unreadable;
+use crate::shard::write::checkpoint::state::Checkpointer;
+
+/// The number of partitions that are backfilled concurrently when the work cannot wait.
+pub(crate) const URGENT_CONCURRENCY: usize = 4;
+
+/// How often the backlog's size and files are recomputed, which takes a scan of all ranges.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a partition is skipped after its backfill fails.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+impl<D: Disk> Backfiller<D> {
+    /// Updates the bandwidth estimate and the backlog's accounts until the shard closes.
+    pub(in crate::shard) async fn run_accounting(&self) {
+        let mut refresh_at = Instant(0);
+        while !self.health.is_closing() {
+            let ticked = self.env.signals.ticked.wait();
+            let now = self.clock.now().mono;
+            self.buffer.update_bandwidth(now);
+            if now >= refresh_at && !self.backlog.is_empty() {
+                refresh_at = now.after(REFRESH_INTERVAL);
+                self.backlog.refresh();
+                self.backlog.release_spare_files().await;
+            }
+            ticked.await;
+        }
+    }
+
+    /// Backfills with spare bandwidth, or to release disk space, until shutdown begins.
+    pub(in crate::shard) async fn run_backfill(&self, checkpointer: &Checkpointer<D>) {
+        while !self.health.is_draining() && !self.health.is_closing() && !self.env.settings().read_only {
+            let concurrency = self.concurrency();
+            if concurrency == 0 || self.backfill_oldest(concurrency, checkpointer).await != Ok(true) {
+                self.env.signals.ticked.wait().await;
+            }
+        }
+    }
+
+    /// The number of partitions to backfill now.
+    fn concurrency(&self) -> usize {
+        if self.backlog.is_empty() || buggify(Site::HoldBackfill) {
+            return 0;
+        }
+        if self.backlog.is_space_tight() || self.backlog.wastes_space() {
+            self.backlog.refresh();
+        }
+        if self.backlog.is_space_tight() {
+            // Use more space only once the files that are already copied have been released.
+            usize::from(!self.backlog.needs_checkpoint())
+        } else if self.backlog.wastes_space() {
+            URGENT_CONCURRENCY
+        } else {
+            usize::from(self.backlog.has_spare_bandwidth(STEP_BYTES, self.clock.now().mono))
+        }
+    }
+
+    /// Takes one step for up to `count` partitions that need the oldest file, or releases the whole file if space is
+    /// tight. Returns false if there is no such partition, or if the disk cannot take the rest of that file.
+    ///
+    /// # Errors
+    /// Returns the error of a failed step. That partition is skipped for a while, or for the rest of a shutdown.
+    pub(in crate::shard) async fn backfill_oldest(
+        &self,
+        count: usize,
+        checkpointer: &Checkpointer<D>,
+    ) -> DiskResult<bool> {
+        let Some((file, slots)) = self.oldest_file() else { return Ok(false) };
+        if self.backlog.is_space_tight() {
+            return Box::pin(self.release_in_turn(file, count, checkpointer)).await;
+        }
+        self.step_partitions(&slots, count, SpaceBudget::Share).await.map(|()| true)
+    }
+
+    /// Copies and releases the file with incarnation `file` while the other shards wait. One shard's share of the free
+    /// space may be smaller than a file, and concurrent copies could fill the disk before any of them is complete.
+    async fn release_in_turn(
+        &self,
+        file: u64,
+        count: usize,
+        checkpointer: &Checkpointer<D>,
+    ) -> DiskResult<bool> {
+        let turn = self.env.settings().space_turns.enqueue();
+        while !turn.is_current() && !self.health.is_closing() {
+            self.env.signals.ticked.wait().await;
+        }
+        while let Some((_, slots)) = self.oldest_file().filter(|(oldest, _)| *oldest == file) {
+            if !self.can_release_file(&slots).await? || self.health.is_closing() {
+                return Ok(false);
+            }
+            self.step_partitions(&slots, count, SpaceBudget::Whole).await?;
+        }
+        self.backlog.refresh();
+        if self.backlog.needs_checkpoint() && !self.health.is_closing() {
+            checkpointer.checkpoint_both().await?;
+        }
+        Ok(true)
+    }
+
+    async fn step_partitions(&self, slots: &[u32], count: usize, budget: SpaceBudget) -> DiskResult<()> {
+        let steps = join_all(slots.iter().take(count).map(|&slot| self.step_or_postpone(slot, budget))).await;
+        // A step may end without I/O.
+        yield_now().await;
+        steps.into_iter().collect()
+    }
+
+    /// Whether there is space for all that these partitions need from the oldest file. A partial copy would use up the
+    /// disk's reserve and release nothing.
+    async fn can_release_file(&self, slots: &[u32]) -> DiskResult<bool> {
+        let mut bytes = 0;
+        for &slot in slots {
+            let Some((key, ranges)) = self
+                .table
+                .borrow_mut()
+                .partition(slot)
+                .map(|p| (p.key, p.deferred.in_oldest_file().to_vec()))
+            else {
+                continue;
+            };
+            for range in ranges {
+                // The step reports a read error.
+                let end = self.backlog.end_of_first_file(key, &range).await.unwrap_or(range.start);
+                bytes += range.end.min(end + BLOCK as u64) - range.start;
+            }
+        }
+        self.space.fits_in_turn(bytes).await
+    }
+
+    /// Ends the delay for partitions whose backfill has failed.
+    pub(in crate::shard) fn retry_failed(&self) {
+        self.table.borrow_mut().iter_mut().for_each(|partition| partition.backfill_retry_at = Instant(0));
+    }
+
+    /// The incarnation of the oldest file that can be backfilled, and the partitions that need it.
+    fn oldest_file(&self) -> Option<(u64, Vec<u32>)> {
+        let (table, now) = (self.table.borrow(), self.clock.now().mono);
+        let candidates = table.slots().iter().zip(0..).filter_map(|(partition, slot)| {
+            let partition = partition
+                .as_deref()
+                .filter(|p| !p.is_quiesced() && !p.incomplete && p.backfill_retry_at <= now)?;
+            Some((partition.deferred.as_slice().first()?.first.incarnation, slot))
+        });
+        let oldest = candidates.clone().map(|(file, _)| file).min()?;
+        Some((oldest, candidates.filter(|(file, _)| *file == oldest).map(|(_, slot)| slot).collect()))
+    }
+
+    async fn step_or_postpone(&self, slot: u32, budget: SpaceBudget) -> DiskResult<()> {
+        let result = self.step(slot, Unreadable::Fail, budget).await;
+        if let Err(error) = &result
+            && let Some(partition) = self.table.borrow_mut().partition(slot)
+        {
+            let delay = if self.health.is_draining() { Duration::MAX } else { RETRY_INTERVAL };
+            partition.backfill_retry_at = self.clock.now().mono.after(delay);
+            tracing::warn!(topic = %self.env.topic_name(partition.key), partition = %partition.key, %error, "backfill failed; the records stay in the journal until a retry succeeds");
+        }
+        result
+    }
+}

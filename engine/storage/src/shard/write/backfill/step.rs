@@ -1,0 +1,248 @@
+//! Copies the start of a partition's first deferred range.
+//!
+//! The bytes are read without the partition's write lock, because slow consumers can delay a read and must not delay the
+//! segment writer. They are written under the lock, if the range has not changed meanwhile.
+
+use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, IO_BYTES_MAX, Open};
+use base::{Bug, planted};
+use futures_util::future::join_all;
+
+use super::state::Backfiller;
+use crate::log::names::SegmentFile;
+use crate::partition::deferred::DeferredRange;
+use crate::partition::next_write::SegmentFailure;
+use crate::partition::segment_file::FileKey;
+use crate::shard::disk::space::admission::AppendPurpose;
+use crate::shard::write::backlog::read::{DeferredRead, Unreadable};
+
+/// The bytes per step and flush. A larger step would stall commits on a throttled disk.
+pub(super) const STEP_BYTES: u64 = 1 << 20;
+
+/// The free space that a step may use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SpaceBudget {
+    /// This shard's share, which the step checks.
+    Share,
+    /// All of it. The caller holds the turn and has checked that the rest of the oldest journal file fits.
+    Whole,
+}
+
+/// The first bytes of a range, ready to be written.
+struct Step {
+    log: FileKey,
+    range: DeferredRange,
+    bytes: Vec<u8>,
+    read: DeferredRead,
+}
+
+impl<D: Disk> Backfiller<D> {
+    /// Writes and flushes everything that the partition has deferred so far. The caller must not hold its write lock.
+    /// Returns early if the partition is quiesced, which the lock on its closed segments rules out. Not cancel-safe.
+    pub(in crate::shard) async fn backfill_partition(
+        &self,
+        slot: u32,
+        unreadable: Unreadable,
+    ) -> DiskResult<()> {
+        let last =
+            self.table.borrow_mut().partition(slot).and_then(|p| p.deferred.as_slice().last().copied());
+        let Some(last) = last else { return Ok(()) };
+        while let Some((log, range)) = self.first_range(slot)
+            && (range.segment, range.start) < (last.segment, last.end)
+        {
+            if self.table.borrow_mut().partition(slot).is_some_and(|p| p.is_quiesced()) {
+                break;
+            }
+            // An unlimited backlog must not delay a shutdown.
+            if self.health.is_draining() {
+                return Err(DiskError::found(DiskOp::Write, log.name()));
+            }
+            Box::pin(self.step(slot, unreadable, SpaceBudget::Share)).await?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::backfill_partition`], for a caller that holds the partition's write lock.
+    pub(in crate::shard) async fn backfill_locked(
+        &self,
+        slot: u32,
+        unreadable: Unreadable,
+    ) -> DiskResult<()> {
+        while let Some(step) = Box::pin(self.read_step(slot, unreadable, SpaceBudget::Share)).await? {
+            Box::pin(self.write_step(slot, &step)).await?;
+        }
+        Ok(())
+    }
+
+    /// Copies up to [`STEP_BYTES`]. Does nothing if another task changes the range or quiesces the partition first.
+    pub(super) async fn step(
+        &self,
+        slot: u32,
+        unreadable: Unreadable,
+        budget: SpaceBudget,
+    ) -> DiskResult<()> {
+        let Some(step) = self.read_step(slot, unreadable, budget).await? else { return Ok(()) };
+        if !self.lock_unless_quiesced(slot).await {
+            return Ok(());
+        }
+        let written = self.write_step(slot, &step).await;
+        self.buffer.unlock_partition_writes(slot);
+        // The segment workers skip a locked partition, so they may have dropped the request to rewrite it.
+        let mut table = self.table.borrow_mut();
+        if table.partition(slot).is_some_and(|p| p.flush_failed) {
+            self.buffer.mark_write_due(&mut table, slot);
+        }
+        written
+    }
+
+    /// Takes the write lock. A partition that is quiesced for a move may never release it.
+    async fn lock_unless_quiesced(&self, slot: u32) -> bool {
+        loop {
+            let wait = self.env.signals.files.wait();
+            match self.table.borrow_mut().partition(slot).filter(|p| !p.is_quiesced()) {
+                None => return false,
+                Some(partition) if partition.writing => {}
+                Some(partition) => {
+                    partition.writing = true;
+                    return true;
+                }
+            }
+            wait.await;
+        }
+    }
+
+    fn first_range(&self, slot: u32) -> Option<(FileKey, DeferredRange)> {
+        let mut table = self.table.borrow_mut();
+        let partition = table.partition(slot).filter(|p| !p.incomplete)?;
+        self.backlog.skip_expired(partition);
+        let range = *partition.deferred.as_slice().first()?;
+        Some((FileKey { partition: partition.key, base: range.segment, kind: SegmentFile::Log }, range))
+    }
+
+    /// Whether the step's bytes are still the start of the partition's first range.
+    fn is_current(&self, slot: u32, step: &Step) -> bool {
+        let start = |range: &DeferredRange| (range.segment, range.start, range.first);
+        self.first_range(slot)
+            .is_some_and(|(_, now)| start(&now) == start(&step.range) && now.end >= step.range.end)
+    }
+
+    async fn read_step(
+        &self,
+        slot: u32,
+        unreadable: Unreadable,
+        budget: SpaceBudget,
+    ) -> DiskResult<Option<Step>> {
+        let Some((log, range)) = self.first_range(slot) else { return Ok(None) };
+        self.segment_reader.free_memory_for_read(&self.env.disk);
+        let mut end = range.end.min(range.start + STEP_BYTES);
+        if budget == SpaceBudget::Whole || self.backlog.is_space_tight() {
+            // Stop just after the oldest journal file, so that it is released before more space is used.
+            let boundary = self.backlog.end_of_first_file(log.partition, &range).await?;
+            end = end.min((boundary + 1).next_multiple_of(BLOCK as u64));
+        }
+        if budget == SpaceBudget::Share {
+            if !self.space.admits(AppendPurpose::Commit, end - range.start) {
+                return Err(DiskError {
+                    op: DiskOp::Write,
+                    file: log.name(),
+                    fault: DiskFault::NoSpace,
+                    errno: 0,
+                });
+            }
+            self.space.record_admitted(end - range.start);
+        }
+        let mut bytes = vec![0; (end - range.start) as usize];
+        let mut read =
+            self.backlog.read_deferred(log.partition, &range, range.start, &mut bytes, unreadable).await?;
+        if read.missing_bytes > 0 && unreadable == Unreadable::Fail {
+            // The operator can still put a missing file back, unless zeros have taken the place of its records.
+            self.backlog.check_files_exist(&range).await?;
+            // It may have returned just after the read.
+            read = self
+                .backlog
+                .read_deferred(log.partition, &range, range.start, &mut bytes, unreadable)
+                .await?;
+        }
+        Ok(Some(Step { log, range, bytes, read }))
+    }
+
+    async fn write_step(&self, slot: u32, step: &Step) -> DiskResult<()> {
+        if !self.is_current(slot, step) {
+            return Ok(());
+        }
+        self.set_backfilling(slot, true);
+        let written = self.write_durably(slot, step).await;
+        self.set_backfilling(slot, false);
+        if let Err(error) = &written {
+            self.space.record_if_out_of_space(error);
+            self.recycler.record_if_timed_out(error);
+            self.env.stats().segment_errors += 1;
+        } else if self.is_current(slot, step) {
+            self.complete(slot, step);
+        }
+        written
+    }
+
+    fn set_backfilling(&self, slot: u32, backfilling: bool) {
+        if let Some(partition) = self.table.borrow_mut().partition(slot) {
+            partition.backfilling = backfilling;
+        }
+    }
+
+    async fn write_durably(&self, slot: u32, step: &Step) -> DiskResult<()> {
+        if self.health.has_lost_directory() {
+            return self.health.check_online();
+        }
+        let flush_failures = || self.table.borrow_mut().partition(slot).map(|p| p.flush_failures);
+        let failures_before = flush_failures();
+        let file = match self.files.open_file(step.log, Open::Existing).await {
+            // The segment is lost, which readers report. Its range must not retain journal files forever.
+            Err(error) if error.fault == DiskFault::NotFound => return Ok(()),
+            opened => opened?,
+        };
+        let parts = step.bytes.chunks(IO_BYTES_MAX).zip((step.range.start..).step_by(IO_BYTES_MAX));
+        let written = join_all(parts.map(|(part, at)| self.buffer.write_padded(&file, at, part))).await;
+        // A timeout takes precedence, because that write may still complete.
+        if let Some(error) =
+            written.into_iter().filter_map(Result::err).max_by_key(|e| e.fault == DiskFault::Timeout)
+        {
+            return Err(error);
+        }
+        self.buffer.record_copy(step.bytes.len() as u64);
+        if !planted(Bug::BackfillWithoutFlush)
+            && let Err(error) = self.env.disk.flush(&file).await
+        {
+            // The failure also concerns the unflushed writes of an active segment.
+            if self
+                .table
+                .borrow_mut()
+                .partition(slot)
+                .is_some_and(|p| p.file_key(SegmentFile::Log) == step.log)
+            {
+                self.writer.segment_failed(slot, &error, SegmentFailure::Flush);
+            }
+            return Err(error);
+        }
+        // A concurrent flush of the file may have received the error for these writes.
+        self.files.until_no_checkpoint_flushes(step.log).await;
+        if flush_failures() > failures_before {
+            return Err(DiskError::found(DiskOp::Flush, step.log.name()));
+        }
+        Ok(())
+    }
+
+    fn complete(&self, slot: u32, step: &Step) {
+        let (key, bytes) = (step.log.partition, step.bytes.len() as u64);
+        if let Some(partition) = self.table.borrow_mut().partition(slot) {
+            partition.deferred.advance(step.range.start + bytes, step.read.next);
+        }
+        self.env.stats().backlog_bytes_backfilled += bytes;
+        if step.read.missing_bytes > 0 {
+            tracing::error!(
+                topic = %self.env.topic_name(key),
+                partition = %key,
+                bytes = step.read.missing_bytes,
+                "a retained journal file is missing or corrupt; the records that it held will be reported as corrupt"
+            );
+        }
+    }
+}

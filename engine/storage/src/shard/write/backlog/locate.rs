@@ -1,0 +1,93 @@
+//! Finds the batches of a deferred range in the maps of the files that it spans.
+
+use std::ops::Range;
+
+use base::PartitionKey;
+use base::io::{Disk, DiskError, DiskResult};
+
+use super::map::MappedBatch;
+use super::state::Backlog;
+use crate::partition::deferred::DeferredRange;
+
+/// The batches that overlap some positions of a range.
+#[derive(Default)]
+pub(super) struct LocatedBatches {
+    /// Each file's incarnation and batches, in segment order. No list is empty.
+    pub(super) files: Vec<(u64, Vec<MappedBatch>)>,
+    /// A read error that may hide further batches.
+    pub(super) read_error: Option<DiskError>,
+}
+
+impl<D: Disk> Backlog<D> {
+    pub(super) async fn locate(
+        &self,
+        key: PartitionKey,
+        range: &DeferredRange,
+        positions: &Range<u64>,
+    ) -> DiskResult<LocatedBatches> {
+        let mut located = LocatedBatches::default();
+        let mut from = self.search_file(key, range, positions.start).await?;
+        while let Some(incarnation) = self.next_file(from, range.last.incarnation) {
+            let cached = self.map(incarnation).await?;
+            let all = cached.map.batches(key, range);
+            let rest = &all[all.partition_point(|batch| batch.end() <= positions.start)..];
+            let wanted = &rest[..rest.partition_point(|batch| u64::from(batch.position) < positions.end)];
+            if !wanted.is_empty() {
+                located.files.push((incarnation, wanted.to_vec()));
+            }
+            located.read_error = located.read_error.or(cached.read_error);
+            if all.last().is_some_and(|batch| batch.end() >= positions.end) {
+                break;
+            }
+            from = incarnation + 1;
+        }
+        Ok(located)
+    }
+
+    /// Bisects the range's files for the last one that has a batch at or before `position`.
+    async fn search_file(&self, key: PartitionKey, range: &DeferredRange, position: u64) -> DiskResult<u64> {
+        let (mut low, mut high) = (range.first.incarnation, range.last.incarnation);
+        while low < high && position > range.start {
+            let middle = low + (high - low).div_ceil(2);
+            match self.first_file_with_batches(key, range, middle, high).await? {
+                Some((incarnation, held)) if held.contains(&position) => return Ok(incarnation),
+                Some((incarnation, held)) if held.start < position => low = incarnation,
+                _ => high = middle - 1,
+            }
+        }
+        Ok(low)
+    }
+
+    /// The first file in `from..=to` that has batches of the range, and the segment positions that they cover.
+    async fn first_file_with_batches(
+        &self,
+        key: PartitionKey,
+        range: &DeferredRange,
+        mut from: u64,
+        to: u64,
+    ) -> DiskResult<Option<(u64, Range<u64>)>> {
+        while let Some(incarnation) = self.next_file(from, to) {
+            let cached = self.map(incarnation).await?;
+            let batches = cached.map.batches(key, range);
+            if let Some((first, last)) = batches.first().zip(batches.last()) {
+                return Ok(Some((incarnation, u64::from(first.position)..last.end())));
+            }
+            from = incarnation + 1;
+        }
+        Ok(None)
+    }
+
+    /// The segment position at which the range continues in its second journal file.
+    pub(in crate::shard) async fn end_of_first_file(
+        &self,
+        key: PartitionKey,
+        range: &DeferredRange,
+    ) -> DiskResult<u64> {
+        let first = self.first_file_with_batches(key, range, range.first.incarnation, range.last.incarnation);
+        Ok(first.await?.map_or(range.end, |(_, held)| held.end.max(range.start)))
+    }
+
+    fn next_file(&self, from: u64, to: u64) -> Option<u64> {
+        self.state.borrow().files.range(from..).next().map(|(found, _)| *found).filter(|found| *found <= to)
+    }
+}

@@ -1,0 +1,299 @@
+//! Reads segment blocks, taking deferred ones from journal files.
+//!
+//! A read must never hold pool memory while it waits for more. It therefore assembles blocks in the pool only if all
+//! its buffers are available at once, and otherwise on the heap, which costs a second copy. Bytes that no longer exist
+//! read as zeros, which batch verification reports like any other corruption.
+
+use std::cell::RefCell;
+use std::ops::Range;
+
+use base::io::{BLOCK, Disk, DiskFault, DiskResult, IO_BYTES_MAX};
+use base::{Offset, PartitionKey};
+use futures_util::future::{TryFutureExt, join_all};
+
+use super::map::MappedBatch;
+use super::state::Backlog;
+use crate::partition::deferred::{DeferredRange, JournalAddress};
+
+const BLOCK_BYTES: u64 = BLOCK as u64;
+
+/// What to do about a journal block that fails with an I/O error.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Unreadable {
+    /// Return the error. The block may become readable again.
+    Fail,
+    /// Substitute zeros after several attempts.
+    Zero,
+}
+
+/// The outcome of reading a part of a deferred range.
+pub(crate) struct DeferredRead {
+    /// No later position of the range has a batch below this address.
+    pub(crate) next: JournalAddress,
+    /// The number of bytes that no journal file holds.
+    pub(crate) missing_bytes: usize,
+}
+
+/// Bytes to copy from a journal file to the output.
+struct Piece {
+    journal: Range<u64>,
+    output_at: usize,
+}
+
+/// A single disk read of whole journal blocks.
+struct JournalRead {
+    blocks: Range<u64>,
+    pieces: Vec<Piece>,
+}
+
+impl<D: Disk> Backlog<D> {
+    /// Whether any of the `len` bytes at position `at` of a segment is deferred.
+    pub(in crate::shard) fn overlaps(&self, key: PartitionKey, segment: Offset, at: u64, len: usize) -> bool {
+        let table = self.table.borrow();
+        table.by_key(key).is_some_and(|p| !p.deferred.overlapping(segment, at..at + len as u64).is_empty())
+    }
+
+    /// Like [`Disk::read`] on a segment's `file`, but includes the deferred blocks.
+    pub(in crate::shard) async fn read(
+        &self,
+        (key, segment): (PartitionKey, Offset),
+        file: &D::File,
+        at: u64,
+        len: usize,
+    ) -> DiskResult<D::Chunk> {
+        if !self.overlaps(key, segment, at, len) {
+            return self.env.disk.read(file, at, len).await;
+        }
+        // Boxed, so that the futures of ordinary reads stay small.
+        if let Some(chunk) = Box::pin(self.assemble_in_pool((key, segment), at, len)).await? {
+            return Ok(chunk);
+        }
+        let bytes = Box::pin(self.assemble((key, segment), file, at, len)).await?;
+        let mut buffer = self.env.disk.lease(len).await;
+        buffer[..len].copy_from_slice(&bytes);
+        Ok(self.env.disk.seal(buffer, len))
+    }
+
+    /// Like [`Disk::read_beside`] on a segment's `file`, but includes the deferred blocks.
+    pub(in crate::shard) async fn read_beside(
+        &self,
+        (key, segment): (PartitionKey, Offset),
+        file: &D::File,
+        parts: &[(u64, usize)],
+    ) -> Vec<DiskResult<D::Chunk>> {
+        let disk = &self.env.disk;
+        // Decide first: a block that is backfilled during the read may still be read as stale.
+        let deferred: Vec<bool> =
+            parts.iter().map(|&(at, len)| self.overlaps(key, segment, at, len)).collect();
+        let mut chunks = disk.read_beside(file, parts).await;
+        for (index, &(at, len)) in parts.iter().enumerate().filter(|(index, _)| deferred[*index]) {
+            chunks[index] = Box::pin(self.assemble((key, segment), file, at, len)).await.map(|bytes| {
+                let mut buffer = disk.take_beside(len);
+                buffer[..len].copy_from_slice(&bytes);
+                disk.seal(buffer, len)
+            });
+        }
+        chunks
+    }
+
+    /// Reads blocks of one deferred range with a single copy. Returns `None` if the general path must read them.
+    async fn assemble_in_pool(
+        &self,
+        segment: (PartitionKey, Offset),
+        at: u64,
+        len: usize,
+    ) -> DiskResult<Option<D::Chunk>> {
+        let releases = self.state.borrow().releases;
+        let assembled = self.try_assemble_in_pool(segment, at, len).await;
+        if self.state.borrow().releases == releases { assembled } else { Ok(None) }
+    }
+
+    async fn try_assemble_in_pool(
+        &self,
+        (key, segment): (PartitionKey, Offset),
+        at: u64,
+        len: usize,
+    ) -> DiskResult<Option<D::Chunk>> {
+        let (disk, positions) = (&self.env.disk, at..at + len as u64);
+        let Some(range) = self.range_containing(key, segment, &positions) else { return Ok(None) };
+        let located = self.locate(key, &range, &positions).await?;
+        let [(incarnation, batches)] = &located.files[..] else { return Ok(None) };
+        let Some(file) = self.open_retained(*incarnation).await? else { return Ok(None) };
+        let reads = plan_reads(batches, &positions);
+        let Some(out) = disk.try_lease(len).map(RefCell::new) else { return Ok(None) };
+        let buffers: Option<Vec<_>> = reads.iter().map(|read| disk.try_lease(read.bytes())).collect();
+        let Some(buffers) = buffers else { return Ok(None) };
+        let copies = reads.iter().zip(buffers).map(|(read, buffer)| {
+            disk.read_into(&file, read.blocks.start, read.bytes(), buffer)
+                .map_ok(|chunk| read.copy(&chunk, &mut out.borrow_mut()))
+                .inspect_err(|_| self.prevent_reuse(*incarnation))
+        });
+        let copied = join_all(copies).await.into_iter().sum::<DiskResult<usize>>()?;
+        // The buffer is recycled, so a gap would expose its previous contents.
+        if copied != len {
+            return Ok(None);
+        }
+        self.env.stats().backlog_bytes_read += len as u64;
+        Ok(Some(disk.seal(out.into_inner(), len)))
+    }
+
+    fn range_containing(
+        &self,
+        key: PartitionKey,
+        segment: Offset,
+        positions: &Range<u64>,
+    ) -> Option<DeferredRange> {
+        let table = self.table.borrow();
+        let range = *table.by_key(key)?.deferred.overlapping(segment, positions.clone()).first()?;
+        (range.start <= positions.start && positions.end <= range.end).then_some(range)
+    }
+
+    async fn assemble(
+        &self,
+        segment: (PartitionKey, Offset),
+        file: &D::File,
+        at: u64,
+        len: usize,
+    ) -> DiskResult<Vec<u8>> {
+        loop {
+            let releases = self.state.borrow().releases;
+            let assembled = self.try_assemble(segment, file, at..at + len as u64).await;
+            // A released file may have been overwritten or deleted during the read.
+            if self.state.borrow().releases == releases {
+                return assembled;
+            }
+        }
+    }
+
+    async fn try_assemble(
+        &self,
+        (key, segment): (PartitionKey, Offset),
+        file: &D::File,
+        positions: Range<u64>,
+    ) -> DiskResult<Vec<u8>> {
+        let (deferred, written) = match self.table.borrow().by_key(key).map(|p| &p.deferred) {
+            Some(ranges) => (
+                ranges.overlapping(segment, positions.clone()).to_vec(),
+                ranges.written_parts(segment, positions.clone()),
+            ),
+            None => (Vec::new(), vec![positions.clone()]),
+        };
+        let index = |position: u64| (position - positions.start) as usize;
+        let mut out = vec![0; index(positions.end)];
+        for range in deferred {
+            let (start, end) = (range.start.max(positions.start), range.end.min(positions.end));
+            self.read_deferred(key, &range, start, &mut out[index(start)..index(end)], Unreadable::Fail)
+                .await?;
+            self.env.stats().backlog_bytes_read += end - start;
+        }
+        for part in written {
+            let chunk = self.env.disk.read(file, part.start, (part.end - part.start) as usize).await?;
+            out[index(part.start)..][..chunk.len()].copy_from_slice(&chunk);
+        }
+        Ok(out)
+    }
+
+    /// Fills the zeroed `out` with the bytes of `range` from position `at` on. The result is valid only if those
+    /// positions are still deferred afterwards, or no file was released meanwhile.
+    pub(in crate::shard) async fn read_deferred(
+        &self,
+        key: PartitionKey,
+        range: &DeferredRange,
+        at: u64,
+        out: &mut [u8],
+        unreadable: Unreadable,
+    ) -> DiskResult<DeferredRead> {
+        let positions = at..at + out.len() as u64;
+        let located = self.locate(key, range, &positions).await?;
+        let mut result = DeferredRead { next: range.first, missing_bytes: out.len() };
+        let out = RefCell::new(out);
+        for (incarnation, batches) in located.files {
+            result.next =
+                JournalAddress { incarnation, position: batches[batches.len() - 1].journal_position };
+            let Some(file) = self.open_retained(incarnation).await? else { continue };
+            let reads = plan_reads(&batches, &positions);
+            let reads =
+                reads.iter().map(|read| self.read_pieces((incarnation, &file), read, &out, unreadable));
+            for copied in join_all(reads).await {
+                result.missing_bytes = result.missing_bytes.saturating_sub(copied?);
+            }
+        }
+        let hidden =
+            located.read_error.filter(|_| result.missing_bytes > 0 && unreadable == Unreadable::Fail);
+        hidden.map_or(Ok(result), Err)
+    }
+
+    /// Performs one disk read and returns the number of bytes copied to `out`.
+    async fn read_pieces(
+        &self,
+        (incarnation, file): (u64, &D::File),
+        read: &JournalRead,
+        out: &RefCell<&mut [u8]>,
+        unreadable: Unreadable,
+    ) -> DiskResult<usize> {
+        let (at, len) = (read.blocks.start, read.bytes());
+        let error = match self.env.disk.read(file, at, len).await {
+            Ok(chunk) => return Ok(read.copy(&chunk, &mut out.borrow_mut())),
+            Err(error) => error,
+        };
+        self.prevent_reuse(incarnation);
+        if unreadable == Unreadable::Fail || error.fault != DiskFault::Io {
+            return Err(error);
+        }
+        let (bytes, lost) = Box::pin(self.salvage(file, at, len)).await?;
+        if let Some(error) = lost {
+            tracing::error!(%error, "skipped unreadable journal blocks during backfill; their records will be reported as corrupt");
+        }
+        Ok(read.copy(&bytes, &mut out.borrow_mut()))
+    }
+
+    /// Keeps the journal from recycling a file that failed a read.
+    fn prevent_reuse(&self, incarnation: u64) {
+        self.state.borrow_mut().files.entry(incarnation).and_modify(|file| file.reusable = false);
+    }
+}
+
+impl JournalRead {
+    fn bytes(&self) -> usize {
+        (self.blocks.end - self.blocks.start) as usize
+    }
+
+    /// Copies the pieces that `blocks` contains, and returns their size.
+    fn copy(&self, blocks: &[u8], out: &mut [u8]) -> usize {
+        let index = |position: u64| ((position - self.blocks.start) as usize).min(blocks.len());
+        let mut copied = 0;
+        for piece in &self.pieces {
+            let bytes = &blocks[index(piece.journal.start)..index(piece.journal.end)];
+            out[piece.output_at..][..bytes.len()].copy_from_slice(bytes);
+            copied += bytes.len();
+        }
+        copied
+    }
+}
+
+/// Plans the reads for the parts of `batches` at the segment `positions`. Batches in adjacent blocks share a read.
+fn plan_reads(batches: &[MappedBatch], positions: &Range<u64>) -> Vec<JournalRead> {
+    let mut reads: Vec<JournalRead> = Vec::new();
+    for batch in batches {
+        let (mut at, end) = (positions.start.max(batch.position.into()), positions.end.min(batch.end()));
+        while at < end {
+            let from = batch.journal_position + (at - u64::from(batch.position));
+            let first_block = from / BLOCK_BYTES * BLOCK_BYTES;
+            let to = (from + (end - at)).min(first_block + IO_BYTES_MAX as u64);
+            let blocks = first_block..to.next_multiple_of(BLOCK_BYTES);
+            let piece = Piece { journal: from..to, output_at: (at - positions.start) as usize };
+            match reads.last_mut() {
+                Some(last)
+                    if blocks.start <= last.blocks.end
+                        && blocks.end <= last.blocks.start + IO_BYTES_MAX as u64 =>
+                {
+                    last.blocks.end = blocks.end;
+                    last.pieces.push(piece);
+                }
+                _ => reads.push(JournalRead { blocks, pieces: vec![piece] }),
+            }
+            at += to - from;
+        }
+    }
+    reads
+}

@@ -1,0 +1,233 @@
+//! The [`Backlog`] type, and the decision to defer.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+use base::io::{BLOCK, Disk, DiskError, IO_BYTES_MAX};
+use base::{Instant, Signal, Site, buggify};
+
+use super::map::{JournalMap, MappedBatch};
+use crate::partition::hosted::Partition;
+use crate::partition::next_write::GatheredWrite;
+use crate::shard::context::counters::ShardStats;
+use crate::shard::context::env::ShardEnv;
+use crate::shard::context::health::state::Health;
+use crate::shard::context::table::state::PartitionTable;
+use crate::shard::disk::space::state::SpaceMonitor;
+use crate::shard::write::buffer::state::WriteBuffer;
+use crate::shard::write::journal::state::Journal;
+
+/// Batches that are smaller on average are always copied, because each would cost a disk read of its own.
+const AVERAGE_BATCH_BYTES_MIN: usize = BLOCK;
+
+/// The bandwidth estimate sees only completed frames, so one in flight for this long overrides it.
+const STALLED_FRAME_AGE: Duration = Duration::from_millis(200);
+
+/// The number of checkpoint files of a core.
+pub(super) const CHECKPOINT_SLOTS: u8 = 2;
+
+/// Keeps records in their journal files while the disk is saturated, and reads them from there.
+pub(crate) struct Backlog<D: Disk> {
+    pub(super) env: Rc<ShardEnv<D>>,
+    pub(super) health: Rc<Health<D>>,
+    pub(super) table: Rc<PartitionTable<D>>,
+    pub(super) space: Rc<SpaceMonitor<D>>,
+    pub(super) buffer: Rc<WriteBuffer<D>>,
+    pub(super) journal: Rc<Journal<D>>,
+    /// A task is loading a map. Loading one at a time bounds memory and avoids duplicate work.
+    pub(super) loading: Cell<bool>,
+    /// Notified when `loading` is cleared.
+    pub(super) loaded: Signal,
+    /// Open journal files by incarnation, oldest first.
+    pub(super) handles: RefCell<VecDeque<(u64, D::File)>>,
+    pub(super) state: RefCell<BacklogState>,
+}
+
+/// The mutable state of the [`Backlog`].
+#[derive(Default)]
+pub(super) struct BacklogState {
+    /// The retained journal files by incarnation.
+    pub(super) files: BTreeMap<u64, BacklogFile>,
+    /// The numbers of files that are no longer retained and wait for a vacancy in the journal's ring.
+    pub(super) spare: Vec<u32>,
+    /// Counts the files that were removed from `files`.
+    pub(super) releases: u64,
+    /// An upper bound on the size of all deferred ranges. It is exact after `Backlog::refresh`.
+    pub(super) bytes: u64,
+    /// The total length of the files outside the ring that a range spans.
+    pub(super) spanned_file_bytes: u64,
+    /// The number of files that are retained only because a checkpoint lists them.
+    pub(super) obsolete_files: usize,
+    /// The cached maps, least recently used first.
+    pub(super) maps: VecDeque<CachedMap>,
+}
+
+/// A retained journal file.
+pub(super) struct BacklogFile {
+    pub(super) number: u32,
+    /// The file's length, once a checkpoint covers all its frames and it has left the ring.
+    pub(super) covered_bytes: Option<u64>,
+    /// The map, until it is complete and saved.
+    pub(super) unsaved_map: Option<Rc<JournalMap>>,
+    /// The latest checkpoint, which may be in progress, lists the file.
+    pub(super) listed: bool,
+    /// The number of checkpoint files that may list the file.
+    pub(super) listing_slots: u8,
+    /// False after a read error, and for files of an earlier process, which recovery may have set aside.
+    pub(super) reusable: bool,
+}
+
+/// A map in memory.
+#[derive(Clone)]
+pub(super) struct CachedMap {
+    pub(super) incarnation: u64,
+    pub(super) map: Rc<JournalMap>,
+    pub(super) memory_bytes: usize,
+    /// Set if the map was rebuilt from a partly unreadable file, and may therefore lack batches that still exist.
+    pub(super) read_error: Option<DiskError>,
+}
+
+impl<D: Disk> Backlog<D> {
+    pub(in crate::shard) fn new(
+        env: &Rc<ShardEnv<D>>,
+        health: &Rc<Health<D>>,
+        table: &Rc<PartitionTable<D>>,
+        space: &Rc<SpaceMonitor<D>>,
+        buffer: &Rc<WriteBuffer<D>>,
+        journal: &Rc<Journal<D>>,
+    ) -> Rc<Self> {
+        Rc::new(Backlog {
+            env: Rc::clone(env),
+            health: Rc::clone(health),
+            table: Rc::clone(table),
+            space: Rc::clone(space),
+            buffer: Rc::clone(buffer),
+            journal: Rc::clone(journal),
+            loading: Cell::new(false),
+            loaded: Signal::new(),
+            handles: RefCell::default(),
+            state: RefCell::default(),
+        })
+    }
+
+    /// Whether there is no deferred range and no file to release.
+    pub(in crate::shard) fn is_empty(&self) -> bool {
+        let state = self.state.borrow();
+        state.bytes == 0 && state.files.is_empty() && state.spare.is_empty()
+    }
+
+    /// Whether the gathered batches should stay in the journal, provided that [`Self::admits`] allows it.
+    pub(in crate::shard) fn should_defer(
+        &self,
+        partition: &Partition<D>,
+        write: &GatheredWrite<D::Chunk>,
+    ) -> bool {
+        let is_worthwhile =
+            self.buffer.is_disk_saturated() && write.bytes >= write.batches.len() * AVERAGE_BATCH_BYTES_MIN;
+        write.sources.len() == write.batches.len()
+            && !partition.settings.cleanup.compacts()
+            && !partition.is_being_copied
+            && (is_worthwhile || buggify(Site::DeferCopy))
+            // Very large batches are read outside the buffer pool, which only `Disk::read_beside` limits.
+            && write.sources.iter().all(|(_, bytes)| *bytes as usize <= IO_BYTES_MAX)
+    }
+
+    /// Whether the backlog may grow by `bytes`.
+    pub(in crate::shard) fn admits(&self, bytes: u64) -> bool {
+        let (settings, total) = (self.env.settings(), self.state.borrow().bytes);
+        if let Some(limit) = settings.backlog_bytes_max.filter(|limit| total + bytes > *limit) {
+            self.env.stats().backlog_limit_hits += u64::from(limit > 0);
+            return false;
+        }
+        !self.is_space_tight() && !self.health.is_draining() && self.wasted_bytes() <= total
+    }
+
+    /// Whether the disk could not take replacements for all files of the ring, each of which may become retained.
+    pub(in crate::shard) fn is_space_tight(&self) -> bool {
+        self.space.is_low_on_space() || !self.space.has_space_for(self.ring_bytes())
+    }
+
+    /// Whether an optional write of `bytes` would leave the journal enough bandwidth.
+    pub(in crate::shard) fn has_spare_bandwidth(&self, bytes: u64, now: Instant) -> bool {
+        self.journal.oldest_frame_age() < STALLED_FRAME_AGE && self.buffer.has_spare_bandwidth(bytes, now)
+    }
+
+    /// Whether the retained files exceed 1.25 times the backlog, so that backfill cannot wait for spare bandwidth.
+    pub(in crate::shard) fn wastes_space(&self) -> bool {
+        self.wasted_bytes() > self.state.borrow().bytes / 4
+    }
+
+    /// The retained bytes that no range needs, beyond a tolerance of one ring.
+    fn wasted_bytes(&self) -> u64 {
+        let state = self.state.borrow();
+        state.spanned_file_bytes.saturating_sub(state.bytes + self.ring_bytes())
+    }
+
+    fn ring_bytes(&self) -> u64 {
+        self.env.settings().journal_bytes * self.env.settings().journal_files as u64
+    }
+
+    /// Defers the gathered blocks from position `start` on, and retains their journal files. The caller must apply the
+    /// write to the partition before its next await.
+    pub(in crate::shard) fn defer(
+        &self,
+        partition: &mut Partition<D>,
+        write: &GatheredWrite<D::Chunk>,
+        start: u64,
+    ) {
+        let mut state = self.state.borrow_mut();
+        for ((_, place), &(source, bytes)) in write.batches.iter().zip(&write.sources) {
+            let file = state.files.entry(source.incarnation).or_insert_with(|| {
+                self.journal.hold(source.file);
+                let unsaved_map = Some(Rc::new(JournalMap::new(source.incarnation)));
+                BacklogFile { unsaved_map, ..BacklogFile::new(source.file) }
+            });
+            file.list();
+            let map = file.unsaved_map.as_mut().expect("a map is saved only after its last batch");
+            let batch = MappedBatch { position: place.position, bytes, journal_position: source.position };
+            Rc::make_mut(map).push(partition.key, place.segment, batch);
+        }
+        let bytes = partition.defer(write, start);
+        state.bytes += bytes;
+        self.env.stats().backlog_bytes_deferred += bytes;
+    }
+
+    /// Fills in the backlog's gauges.
+    pub(in crate::shard) fn fill_stats(&self, stats: &mut ShardStats) {
+        if self.is_empty() {
+            return;
+        }
+        let state = self.state.borrow();
+        let retained = state.files.values().filter_map(|file| file.covered_bytes);
+        let spare = state.spare.iter().filter_map(|number| self.journal.retained_bytes(*number));
+        stats.backlog_file_bytes = retained.chain(spare).sum();
+        stats.backlog_bytes = self.table.borrow().iter().map(|partition| partition.deferred.bytes()).sum();
+    }
+}
+
+impl BacklogFile {
+    pub(super) fn new(number: u32) -> Self {
+        BacklogFile {
+            number,
+            covered_bytes: None,
+            unsaved_map: None,
+            listed: true,
+            listing_slots: CHECKPOINT_SLOTS,
+            reusable: true,
+        }
+    }
+
+    /// Includes the file in the checkpoint in progress, if any, and keeps it until two later ones omit it.
+    pub(super) fn list(&mut self) {
+        (self.listed, self.listing_slots) = (true, CHECKPOINT_SLOTS);
+    }
+}
+
+impl BacklogState {
+    /// Whether a file is retained and gets no further frames.
+    pub(super) fn is_covered(&self, incarnation: u64) -> bool {
+        self.files.get(&incarnation).is_some_and(|file| file.covered_bytes.is_some())
+    }
+}

@@ -1,0 +1,15 @@
+//! Manages the acknowledged batches that are still in memory.
+//!
+//! It queues their partitions for the segment writer, and evicts written batches when the buffer pool runs low.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `state` | The `WriteBuffer` type, its state and its invariants |
+//! | `bandwidth` | Estimates how much disk bandwidth the journal leaves for segment writes |
+//! | `memory` | Allocates I/O buffers, evicting written batches from memory when the pool runs low |
+//! | `schedule` | Chooses the partition that a segment worker writes next |
+
+pub(in crate::shard) mod bandwidth;
+pub(in crate::shard) mod memory;
+pub(in crate::shard) mod schedule;
+pub(in crate::shard) mod state;

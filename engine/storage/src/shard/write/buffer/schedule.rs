@@ -1,0 +1,163 @@
+//! Chooses the partition that a segment worker writes next.
+//!
+//! *Forced* partitions, which a checkpoint is waiting for, come first. Next are *due* partitions, which have a full I/O
+//! transfer to write or were scheduled explicitly. Other *dirty* partitions are written, oldest first, only when too
+//! much acknowledged data is not yet in segments.
+
+use base::io::{Disk, IO_BYTES_MAX};
+use base::{Site, buggify};
+
+use super::state::{BufferState, WriteBuffer};
+use crate::shard::context::table::state::Partitions;
+
+/// A partition with this many unwritten bytes is written immediately, since waiting cannot make the transfer larger.
+const WRITE_DUE_BYTES: usize = IO_BYTES_MAX;
+
+impl<D: Disk> WriteBuffer<D> {
+    /// Schedules a partition's journaled batches to be written to segments, where the next retention pass can see them.
+    /// Otherwise a partition with too little traffic to trigger a write would keep its records forever.
+    pub(in crate::shard) fn schedule_segment_write(&self, table: &mut Partitions<D>, slot: u32) {
+        if table.partition(slot).is_some_and(|p| p.tail.unwritten_bytes() > 0) {
+            self.state.borrow_mut().mark_write_due(table, slot);
+            self.env.signals.writer_wakeup.notify();
+        }
+    }
+
+    /// Queues a partition that has a new durable batch for the segment writer.
+    pub(in crate::shard) fn mark_dirty(&self, table: &mut Partitions<D>, slot: u32) {
+        self.state.borrow_mut().mark_dirty(table, slot);
+    }
+
+    /// Schedules a partition to be written, however little unwritten data it has.
+    pub(in crate::shard) fn mark_write_due(&self, table: &mut Partitions<D>, slot: u32) {
+        self.state.borrow_mut().mark_write_due(table, slot);
+    }
+
+    /// Whether there is work for a segment worker.
+    pub(in crate::shard) fn has_writes(&self, disk: &D) -> bool {
+        let state = self.state.borrow();
+        !state.forced.is_empty() || !state.write_due.is_empty() || state.above_write_behind(disk)
+    }
+
+    /// Whether the acknowledged data not yet written to segments exceeds half of the buffer pool.
+    pub(in crate::shard) fn above_write_behind(&self, disk: &D) -> bool {
+        self.state.borrow().above_write_behind(disk)
+    }
+
+    pub(in crate::shard) fn next_write(&self, table: &mut Partitions<D>, disk: &D) -> Option<u32> {
+        let mut state = self.state.borrow_mut();
+        loop {
+            let (slot, stays_queued) = match state.forced.pop_front().or_else(|| state.write_due.pop_front())
+            {
+                Some(slot) => (slot, true),
+                None if state.above_write_behind(disk) => (state.dirty.pop_front()?, false),
+                None => return None,
+            };
+            let Some(partition) = table.partition(slot) else { continue };
+            partition.write_due = false;
+            // A partition taken from the due or forced queue keeps its place in the dirty queue.
+            partition.dirty &= stays_queued;
+            if partition.writing || (partition.tail.unwritten_bytes() == 0 && !partition.flush_failed) {
+                continue;
+            }
+            partition.writing = true;
+            return Some(slot);
+        }
+    }
+
+    /// Whether the worker that holds this partition should continue writing it.
+    pub(in crate::shard) fn should_keep_writing(&self, table: &Partitions<D>, slot: u32) -> bool {
+        let state = self.state.borrow();
+        let Some(Some(partition)) = table.slots().get(slot as usize) else { return false };
+        partition.tail.unwritten_bytes() >= WRITE_DUE_BYTES
+            || partition.tail.oldest_unwritten().is_some_and(|oldest| oldest <= state.force_below)
+    }
+
+    /// Releases a partition's write lock, and requeues the partition if it has unwritten data.
+    pub(in crate::shard) fn release_write_lock(&self, table: &mut Partitions<D>, slot: u32) {
+        let mut state = self.state.borrow_mut();
+        let force_below = state.force_below;
+        let Some(partition) = table.partition(slot) else {
+            table.release_removed_partition(slot);
+            return;
+        };
+        partition.writing = false;
+        if partition.offline {
+            // The next tick tries again.
+            return;
+        }
+        let forced = partition.tail.oldest_unwritten().is_some_and(|oldest| oldest <= force_below);
+        if forced {
+            state.forced.push_back(slot);
+        }
+        if table.partition(slot).is_some_and(|p| p.tail.unwritten_bytes() > 0) {
+            state.mark_dirty(table, slot);
+        }
+    }
+
+    /// Schedules these partitions to be written first, at least up to frame `included`. The target is never lowered,
+    /// because a task waiting for a later frame would then wait forever.
+    pub(in crate::shard) fn force(&self, included: u64, slots: impl IntoIterator<Item = u32>) {
+        let mut state = self.state.borrow_mut();
+        state.force_below = state.force_below.max(included);
+        state.forced.extend(slots);
+    }
+
+    /// Waits for a partition's write lock, which excludes the segment workers. Returns false if the partition was
+    /// removed.
+    pub(in crate::shard) async fn lock_partition_writes(&self, slot: u32) -> bool {
+        loop {
+            let wait = self.env.signals.files.wait();
+            {
+                let mut table = self.table.borrow_mut();
+                let Some(partition) = table.partition(slot) else { return false };
+                if !std::mem::replace(&mut partition.writing, true) {
+                    return true;
+                }
+            }
+            wait.await;
+        }
+    }
+
+    /// Releases a partition's write lock and wakes the tasks waiting for it.
+    pub(in crate::shard) fn unlock_partition_writes(&self, slot: u32) {
+        self.release_write_lock(&mut self.table.borrow_mut(), slot);
+        self.env.signals.files.notify();
+        self.env.signals.writer_wakeup.notify();
+    }
+
+    /// Makes workers keep writing a partition up to and including frame `sequence`.
+    pub(in crate::shard) fn set_force_limit(&self, sequence: u64) {
+        self.state.borrow_mut().force_below = sequence;
+    }
+}
+
+impl BufferState {
+    fn mark_dirty<D: Disk>(&mut self, table: &mut Partitions<D>, slot: u32) {
+        let Some(partition) = table.partition(slot) else { return };
+        let enough = partition.tail.unwritten_bytes() >= WRITE_DUE_BYTES || buggify(Site::WriteAtOnce);
+        let becomes_due = enough && !partition.write_due;
+        let dirty = !partition.dirty;
+        partition.dirty = true;
+        partition.write_due |= becomes_due;
+        if dirty {
+            self.dirty.push_back(slot);
+            assert!(self.dirty.len() <= table.slots().len(), "duplicate entry in the dirty queue");
+        }
+        if becomes_due {
+            self.write_due.push_back(slot);
+        }
+    }
+
+    pub(super) fn mark_write_due<D: Disk>(&mut self, table: &mut Partitions<D>, slot: u32) {
+        let Some(partition) = table.partition(slot) else { return };
+        if !partition.write_due {
+            partition.write_due = true;
+            self.write_due.push_back(slot);
+        }
+    }
+
+    fn above_write_behind<D: Disk>(&self, disk: &D) -> bool {
+        self.tails.unwritten() > disk.pool_size() / 2
+    }
+}

@@ -1,0 +1,126 @@
+//! The [`WriteBuffer`] type, its state and its invariants.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use base::Instant;
+use base::io::Disk;
+
+use super::bandwidth::BandwidthEstimate;
+use crate::partition::tail::TailFrames;
+use crate::shard::context::env::ShardEnv;
+use crate::shard::context::health::state::Health;
+use crate::shard::context::table::state::PartitionTable;
+
+/// Manages the acknowledged batches that are still in memory.
+pub struct WriteBuffer<D: Disk> {
+    pub(super) env: Rc<ShardEnv<D>>,
+    pub(super) health: Rc<Health<D>>,
+    pub(super) table: Rc<PartitionTable<D>>,
+    pub(super) state: RefCell<BufferState>,
+}
+
+/// The mutable state of the [`WriteBuffer`].
+pub(super) struct BufferState {
+    pub(super) tails: TailFrames,
+    pub(super) dirty: VecDeque<u32>,
+    pub(super) write_due: VecDeque<u32>,
+    /// Partitions that a checkpoint is waiting for. They must be written up to and including frame `force_below`.
+    pub(super) forced: VecDeque<u32>,
+    pub(super) force_below: u64,
+    pub(super) bandwidth: BandwidthEstimate,
+}
+
+impl<D: Disk> WriteBuffer<D> {
+    pub(in crate::shard) fn new(
+        env: &Rc<ShardEnv<D>>,
+        health: &Rc<Health<D>>,
+        table: &Rc<PartitionTable<D>>,
+    ) -> Rc<Self> {
+        Rc::new(WriteBuffer {
+            env: Rc::clone(env),
+            health: Rc::clone(health),
+            table: Rc::clone(table),
+            state: RefCell::new(BufferState::new()),
+        })
+    }
+
+    /// The acknowledged bytes that are not in segments yet.
+    pub(in crate::shard) fn unwritten_bytes(&self) -> usize {
+        self.state.borrow().tails.unwritten()
+    }
+
+    /// Returns an empty list for `add_frame`, reusing an allocation if possible.
+    pub(in crate::shard) fn spare_slots(&self) -> Vec<u32> {
+        self.state.borrow_mut().tails.spare()
+    }
+
+    /// Records an acknowledged frame with `bytes` of batches for the partitions in `slots`.
+    pub(in crate::shard) fn add_frame(&self, sequence: u64, slots: Vec<u32>, bytes: usize) {
+        self.state.borrow_mut().tails.push(sequence, slots, bytes);
+    }
+
+    /// Records that `bytes` of batches have reached their segment.
+    pub(in crate::shard) fn mark_written(&self, bytes: usize) {
+        self.state.borrow_mut().tails.mark_written(bytes);
+    }
+
+    /// Forgets the unwritten batches of a removed partition.
+    pub(in crate::shard) fn discard_partition(&self, slot: u32, unwritten_bytes: usize) {
+        let mut state = self.state.borrow_mut();
+        state.dirty.retain(|waiting| *waiting != slot);
+        state.tails.discard_unwritten(unwritten_bytes);
+    }
+
+    /// Records the commit of a flushed journal frame of `bytes`.
+    pub(in crate::shard) fn record_commit(
+        &self,
+        sealed: Instant,
+        written: Instant,
+        durable: Instant,
+        bytes: u64,
+    ) {
+        self.state.borrow_mut().bandwidth.record_commit(sealed, written, durable, bytes);
+    }
+
+    /// Records a write of `bytes` to a segment.
+    pub(in crate::shard) fn record_copy(&self, bytes: u64) {
+        self.state.borrow_mut().bandwidth.record_copy(bytes);
+        self.env.stats().segment_bytes += bytes;
+    }
+
+    /// Updates the estimate if a window has ended. Call it on every tick.
+    pub(in crate::shard) fn update_bandwidth(&self, now: Instant) {
+        self.state.borrow_mut().bandwidth.advance(now, self.env.stats().appends_waited);
+    }
+
+    /// Whether writing all new records a second time would slow the journal down.
+    pub(in crate::shard) fn is_disk_saturated(&self) -> bool {
+        self.state.borrow().bandwidth.is_saturated()
+    }
+
+    /// Whether an optional write of `bytes` would leave the journal enough bandwidth.
+    pub(in crate::shard) fn has_spare_bandwidth(&self, bytes: u64, now: Instant) -> bool {
+        self.state.borrow().bandwidth.allows(bytes, now)
+    }
+
+    /// Asserts the invariants that hold at every await point.
+    pub(in crate::shard) fn check(&self) {
+        let state = self.state.borrow();
+        assert!(state.dirty.len() <= self.table.borrow().slots().len(), "duplicate entry in the dirty queue");
+    }
+}
+
+impl BufferState {
+    fn new() -> Self {
+        BufferState {
+            tails: TailFrames::default(),
+            dirty: VecDeque::new(),
+            write_due: VecDeque::new(),
+            forced: VecDeque::new(),
+            force_below: 0,
+            bandwidth: BandwidthEstimate::new(),
+        }
+    }
+}

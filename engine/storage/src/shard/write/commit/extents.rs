@@ -1,0 +1,239 @@
+//! Extents: the whole blocks of adjacent large batches, written directly to the segment. The journal frame
+//! stores only a reference to them and the unaligned ends of each batch.
+//!
+//! An extent lies after everything that the segment writer can write before the batch is acknowledged, so no block has
+//! two writers. The segment must be open, have a durable directory entry, and have the blocks allocated; otherwise the
+//! batch is journaled in full. A roll waits for the preceding batches, so a segment is never truncated or closed while
+//! an extent is in flight.
+//!
+//! | target blocks | minimum bytes | made durable by |
+//! |---|---|---|
+//! | reused, and overwritten in place | [`ShardSettings::extent_bytes_min_reused`] | the frame's flush |
+//! | allocated but never written | [`ShardSettings::extent_bytes_min`] | a concurrent flush of the segment |
+
+use std::cell::{Cell, OnceCell};
+
+use base::PartitionKey;
+use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
+use futures_util::future::join_all;
+use smallvec::SmallVec;
+
+use super::state::Committer;
+use crate::journal::{BatchPlacement, BlockSplit, Extent, ExtentView, FRAME_BYTES_MAX};
+use crate::log::names::SegmentFile;
+use crate::log::segments::BatchLocation;
+use crate::partition::hosted::Partition;
+use crate::partition::next_write::SegmentFailure;
+use crate::partition::segment_file::SegmentHandle;
+use crate::shard::context::settings::ShardSettings;
+use crate::shard::disk::transfer::write_chunks;
+use crate::shard::write::journal::flight::ExtentWrite;
+
+/// The number of attempts to read a block before an I/O error is reported.
+const READ_ATTEMPTS_MAX: u32 = 5;
+
+impl<D: Disk> Partition<D> {
+    /// Whether the partition's last batch was large enough to be an extent in a reused segment file.
+    pub(crate) fn benefits_from_reuse(&self, settings: &ShardSettings) -> bool {
+        self.last_batch_bytes as usize >= settings.extent_bytes_min_reused && !self.settings.is_relaxed()
+    }
+
+    /// Whether a batch at `place` is written as an extent. If the batch is large enough,
+    /// this also asks the segment writer to prepare segments for extents.
+    pub(crate) fn should_write_extent(
+        &mut self,
+        place: BatchLocation,
+        bytes: usize,
+        settings: &ShardSettings,
+    ) -> bool {
+        let position = u64::from(place.position);
+        let shape = BlockSplit::of(position, bytes);
+        let end = position + (shape.head + shape.middle) as u64;
+        let segment = &self.segment;
+        let active = segment.index.base() == place.segment;
+        let bytes_min = match active && end <= segment.recycled_bytes {
+            true => settings.extent_bytes_min_reused,
+            false => settings.extent_bytes_min,
+        };
+        if shape.middle == 0 || shape.middle < bytes_min || self.settings.is_relaxed() {
+            return false;
+        }
+        self.largest_extent_bytes = self.largest_extent_bytes.max(bytes as u32);
+        active && segment.file.strong_count() > 0 && segment.directory_synced && end <= segment.reserved
+    }
+}
+
+impl<D: Disk> Committer<D> {
+    /// Converts the extents of a sealed frame into pending segment writes.
+    pub(super) fn place_extents(&self, extents: Vec<Extent<D::Buf>>) -> SmallVec<[ExtentWrite<D>; 2]> {
+        if extents.is_empty() {
+            return SmallVec::new();
+        }
+        let mut table = self.table.borrow_mut();
+        let place = |extent: Extent<D::Buf>| {
+            let end = extent.at + extent.bytes() as u64;
+            ExtentWrite {
+                slot: extent.slot,
+                file: OnceCell::new(),
+                at: extent.at,
+                in_place: table.partition(extent.slot).is_some_and(|p| end <= p.segment.recycled_bytes),
+                failed: Cell::new(false),
+                chunks: extent.buffers.into_iter().map(|(b, bytes)| self.env.disk.seal(b, bytes)).collect(),
+            }
+        };
+        extents.into_iter().map(place).collect()
+    }
+
+    /// Writes the extents concurrently and flushes each segment once. With `shares_flush`, extents written in place are
+    /// left to the frame's flush. A failed extent is marked, and its partition rejects appends until the segment is
+    /// writable again.
+    ///
+    /// # Errors
+    /// Returns one of the errors if any write or flush fails.
+    pub(super) async fn write_extents(
+        &self,
+        extents: &[ExtentWrite<D>],
+        shares_flush: bool,
+    ) -> DiskResult<()> {
+        if extents.is_empty() {
+            return Ok(());
+        }
+        let disk = &self.env.disk;
+        let mut result = Ok(());
+        let placed = extents.iter().filter(|e| !e.failed.get());
+        let written = placed.map(|e| async move {
+            // The file was open at append time, but may have been evicted from the handle cache since.
+            let written = match self.open_extent_file(e).await {
+                Ok(Some(file)) => write_chunks(disk, file, e.at, &e.chunks).await.map(drop),
+                Ok(None) => Ok(()),
+                Err(error) => Err(error),
+            };
+            (e, written)
+        });
+        for (extent, written) in join_all(written).await {
+            if let Err(error) = written {
+                extent.failed.set(true);
+                self.writer.segment_failed(extent.slot, &error, SegmentFailure::Write);
+                result = Err(error);
+            }
+        }
+        let needs_flush = |e: &ExtentWrite<D>| !(e.failed.get() || shares_flush && e.in_place);
+        let first = |(i, e): &(usize, &ExtentWrite<D>)| {
+            needs_flush(e) && !extents[..*i].iter().any(|before| before.slot == e.slot && needs_flush(before))
+        };
+        let files =
+            extents.iter().enumerate().filter(first).filter_map(|(_, e)| Some((e.file.get()?, e.slot)));
+        let flushed = files.map(|(file, slot)| async move { (slot, disk.flush(file).await) });
+        for (slot, flushed) in join_all(flushed).await {
+            if let Err(error) = flushed {
+                extents.iter().filter(|e| e.slot == slot).for_each(|e| e.failed.set(true));
+                self.writer.segment_failed(slot, &error, SegmentFailure::Flush);
+                result = Err(error);
+            }
+        }
+        // A write error is reported only once, possibly to another frame's flush of the same segment.
+        let mut table = self.table.borrow_mut();
+        for extent in extents.iter().filter(|e| !e.failed.get()) {
+            let suspect = table.partition(extent.slot).filter(|p| p.flush_failed);
+            if let Some(name) = suspect.map(|p| p.segment_file(SegmentFile::Log)) {
+                extent.failed.set(true);
+                result = Err(DiskError::found(DiskOp::Flush, name));
+            }
+        }
+        result
+    }
+
+    /// Opens the extent's segment file. Returns `None` if the partition was removed.
+    async fn open_extent_file<'a>(
+        &self,
+        extent: &'a ExtentWrite<D>,
+    ) -> DiskResult<Option<&'a SegmentHandle<D>>> {
+        if extent.file.get().is_none()
+            && let Some(file) = self.writer.open_active(extent.slot).await?
+        {
+            let _ = extent.file.set(file);
+        }
+        Ok(extent.file.get())
+    }
+}
+
+/// During recovery, checks whether an extent that is not known to be flushed is in its segment, and if so makes it
+/// durable. Only the extent's blocks are read. Unreadable blocks may have been acknowledged, so they count as present
+/// and later reads report the corruption.
+///
+/// # Errors
+/// Returns other disk errors. A missing or short segment file yields `Ok(false)`.
+pub(crate) async fn recover_extent<D: Disk>(
+    disk: &D,
+    topic: &str,
+    place: &BatchPlacement,
+    extent: &ExtentView<'_>,
+) -> DiskResult<bool> {
+    let middle = match read_extent_blocks(disk, place, extent).await {
+        Ok(Some(middle)) => middle,
+        Ok(None) => return Ok(false),
+        Err(error) if error.fault == DiskFault::Io && error.op == DiskOp::Read => {
+            let (partition, offset) = (place.key, place.base_offset.0);
+            tracing::error!(topic, %partition, offset, %error, "failed to read a batch during recovery; keeping it because it may have been acknowledged");
+            return Ok(true);
+        }
+        Err(error) => return Err(error),
+    };
+    // The next checkpoint will depend on these blocks, so rewrite and flush them. The previous process may have been
+    // killed before flushing, or its flush may have failed, which another flush alone would not repair.
+    let file = disk.open(&segment_name(place.key, place), Open::Existing).await?;
+    let mut at = extent.at;
+    for part in middle.chunks(IO_BYTES_MAX) {
+        let mut buffer = disk.take(part.len()).expect("recovery leaves a buffer free");
+        buffer[..part.len()].copy_from_slice(part);
+        disk.write(&file, at, disk.seal(buffer, part.len())).await?;
+        at += part.len() as u64;
+    }
+    disk.flush(&file).await?;
+    Ok(true)
+}
+
+/// Reads an extent's blocks from its segment. Returns `None` if they are missing or fail verification.
+///
+/// # Errors
+/// Returns any disk error other than a missing segment file.
+pub async fn read_extent_blocks<D: Disk>(
+    disk: &D,
+    place: &BatchPlacement,
+    extent: &ExtentView<'_>,
+) -> DiskResult<Option<Vec<u8>>> {
+    if extent.middle > FRAME_BYTES_MAX {
+        return Ok(None);
+    }
+    let file = match disk.open(&segment_name(place.key, place), Open::Existing).await {
+        Ok(file) => file,
+        Err(error) if error.fault == DiskFault::NotFound => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    // Use the heap, because the extent may be larger than the buffer pool.
+    let mut middle = Vec::with_capacity(extent.middle);
+    while middle.len() < extent.middle {
+        let bytes = (extent.middle - middle.len()).min(IO_BYTES_MAX);
+        let chunk = read_with_retries(disk, &file, extent.at + middle.len() as u64, bytes).await?;
+        if chunk.is_empty() {
+            return Ok(None);
+        }
+        middle.extend_from_slice(&chunk);
+    }
+    Ok(extent.matches_middle(&middle).then_some(middle))
+}
+
+/// Reads with retries, so that a transient I/O error is not treated as corruption.
+async fn read_with_retries<D: Disk>(disk: &D, file: &D::File, at: u64, bytes: usize) -> DiskResult<D::Chunk> {
+    for _ in 1..READ_ATTEMPTS_MAX {
+        match disk.read(file, at, bytes).await {
+            Err(error) if error.fault == DiskFault::Io => {}
+            found => return found,
+        }
+    }
+    disk.read(file, at, bytes).await
+}
+
+fn segment_name(key: PartitionKey, place: &BatchPlacement) -> FileName {
+    FileName::partition_dir(key).join(SegmentFile::Log.name(place.segment))
+}

@@ -1,0 +1,161 @@
+//! Pipelined group commit.
+//!
+//! Up to [`FRAMES_IN_FLIGHT`] durable frames are in flight, so one can be written while another is flushed. A flush covers
+//! only writes that completed before it was issued, so each frame needs its own. Frames are acknowledged strictly in
+//! sequence order: the acknowledged frames form a durable prefix, and the flush mark never passes an unacknowledged
+//! frame. New appends fill the next frame in the meantime, so under load frames grow and more appends share each flush.
+//!
+//! Relaxed frames are written one at a time, because a write to the page cache leaves nothing to overlap.
+//!
+//! A frame's extents are written to their segments concurrently and must also be durable before the acknowledgement.
+//! Either the frame's flush waits for those writes and covers them, or the segment is flushed too (see `extents`).
+//!
+//! A lane's frames in flight are in the same journal file, because files are switched only when none is in flight. If that
+//! file fails, they are rewritten to another (see `relocate`).
+
+use std::pin::pin;
+
+use base::io::{Disk, DiskResult};
+use base::{Bug, planted};
+use futures_util::future::{join, join_all};
+use smallvec::SmallVec;
+
+use super::state::Committer;
+use crate::journal::{JournalLocation, Lane};
+use crate::shard::disk::transfer::{write_chunks, write_chunks_cached};
+use crate::shard::write::journal::flight::InFlightFrame;
+use crate::shard::write::journal::frame_times::FrameTimes;
+use crate::shard::write::journal::seal::PlacedFrame;
+
+/// The maximum number of frames being written or flushed concurrently.
+/// Two give 1.15 times the throughput of one. A third adds tail latency and no throughput.
+const FRAMES_IN_FLIGHT: usize = 2;
+
+impl<D: Disk> Committer<D> {
+    /// Writes and acknowledges frames until `Shard::close`. Spawn it once.
+    pub async fn run_commits(&self) {
+        let durable = join_all((0..FRAMES_IN_FLIGHT).map(|_| self.run_commit_worker(Lane::Durable)));
+        let relaxed = async {
+            if self.journal.until_work(Lane::Relaxed).await == Ok(true) {
+                // Boxed, so that an unused lane takes no memory.
+                Box::pin(self.journal.run_with_flusher(Box::pin(self.run_commit_worker(Lane::Relaxed))))
+                    .await;
+            }
+        };
+        join(durable, relaxed).await;
+    }
+
+    async fn run_commit_worker(&self, lane: Lane) {
+        loop {
+            match self.journal.next_frame(lane).await {
+                Ok(Some(placed)) => self.commit(lane, placed).await,
+                Ok(None) => return,
+                Err(error) => {
+                    self.journal.mark_journal_failed(lane, &error);
+                    self.relocate_if_all_parked(lane).await;
+                }
+            }
+        }
+    }
+
+    /// Persists a frame and acknowledges it in sequence order.
+    async fn commit(&self, lane: Lane, placed: PlacedFrame<D>) {
+        let PlacedFrame { sequence, frame, file, location, sealed } = placed;
+        let mut chunks: SmallVec<[D::Chunk; 8]> = SmallVec::new();
+        for (buffer, bytes) in frame.buffers {
+            chunks.push(self.env.disk.seal(buffer, bytes));
+        }
+        let blocks = self.place_extents(frame.extents);
+        let (entries, bytes) = (frame.entries, frame.disk_bytes as u64);
+        let flight = InFlightFrame {
+            lane,
+            sequence,
+            location: (lane == Lane::Durable).then_some(location),
+            chunks,
+            extents: blocks,
+            entries,
+            sealed_at: sealed,
+            bytes,
+        };
+        self.publish_to_followers(&flight);
+        if planted(Bug::AcknowledgeUnwritten) && !frame.needs_flush {
+            let chunks = flight.chunks.clone();
+            self.journal.acknowledge(&flight.times(sealed, sealed, false), flight);
+            return drop(write_chunks_cached(&self.env.disk, &file, location.position, &chunks).await);
+        }
+        let persisted = match lane {
+            Lane::Durable => self.persist_durable(&flight, &file, location.position).await,
+            Lane::Relaxed => self.persist_relaxed(&flight, &file, location, frame.needs_flush).await,
+        };
+        match persisted {
+            Ok(Some(times)) => self.journal.acknowledge(&times, flight),
+            Ok(None) => self.park(flight).await,
+            Err(error) => {
+                self.journal.mark_journal_failed(lane, &error);
+                self.park(flight).await;
+            }
+        }
+    }
+
+    /// Writes a frame to the page cache, flushes the lane if required, and returns the frame's timestamps. Returns `None`
+    /// if the lane was marked as failed meanwhile.
+    async fn persist_relaxed(
+        &self,
+        flight: &InFlightFrame<D>,
+        file: &D::File,
+        location: JournalLocation,
+        needs_flush: bool,
+    ) -> DiskResult<Option<FrameTimes>> {
+        write_chunks_cached(&self.env.disk, file, location.position, &flight.chunks).await?;
+        self.journal.note_cached_write(flight.sequence, location.file, flight.bytes);
+        let written = self.env.disk.now();
+        let mut times = flight.times(written, written, needs_flush);
+        if needs_flush {
+            self.journal.flush_relaxed_frame(flight.sequence).await?;
+            times.durable = self.env.disk.now();
+        }
+        Ok((!self.journal.has_failed(Lane::Relaxed)).then_some(times))
+    }
+
+    /// Writes and flushes a frame and its extents, and returns its timestamps once it may be acknowledged.
+    /// Returns `None` if another frame's I/O on the same journal file failed first.
+    async fn persist_durable(
+        &self,
+        flight: &InFlightFrame<D>,
+        file: &D::File,
+        at: u64,
+    ) -> DiskResult<Option<FrameTimes>> {
+        let disk = &self.env.disk;
+        let shares_flush =
+            flight.extents.iter().any(|blocks| blocks.in_place) && !planted(Bug::FlushBeforeExtents);
+        // Pin in place: this future holds several writes, and each move would copy 8 KiB per frame.
+        let journal_write = pin!(async {
+            write_chunks(disk, file, at, &flight.chunks).await?;
+            let written = disk.now();
+            if !shares_flush {
+                disk.flush(file).await?;
+            }
+            Ok(written)
+        });
+        // After an error, a successful flush of the previous frame proves nothing. Mark the file as failed immediately
+        // instead of waiting for the extent writes.
+        let journal_write = async {
+            journal_write.await.inspect_err(|error| self.journal.mark_journal_failed(Lane::Durable, error))
+        };
+        // Await both even if one fails, so that a parked frame has no writes in flight.
+        let (written, extents) = join(journal_write, self.write_extents(&flight.extents, true)).await;
+        extents?;
+        let written = written?;
+        if shares_flush {
+            disk.flush_with(file, &flight.overwritten())
+                .await
+                .inspect_err(|error| self.journal.mark_journal_failed(Lane::Durable, error))?;
+        }
+        if !planted(Bug::AcknowledgeOutOfOrder)
+            && !self.journal.until_acknowledged(Lane::Durable, flight.sequence - 1).await
+        {
+            return Ok(None);
+        }
+        Ok(Some(flight.times(written, disk.now(), true)))
+    }
+}

@@ -1,0 +1,133 @@
+//! Acknowledges written frames in sequence order and makes their batches visible.
+
+use base::io::Disk;
+use base::{Site, buggify};
+
+use super::flight::{InFlightFrame, batch_slices};
+use super::frame_times::FrameTimes;
+use super::state::Journal;
+use crate::journal::{BatchStorage, FrameEntry, JournalLocation, Lane};
+use crate::partition::tail::{TailBatch, TailBatchLayout};
+use crate::shard::context::table::state::Partitions;
+
+/// The number of empty entry vectors kept to avoid allocations.
+const SPARE_LISTS: usize = 4;
+
+impl<D: Disk> Journal<D> {
+    /// Waits until all frames up to `sequence` are acknowledged. Returns false if the journal file fails first.
+    pub(in crate::shard) async fn until_acknowledged(&self, lane: Lane, sequence: u64) -> bool {
+        loop {
+            let wait = self.env.signals.committed.wait();
+            if self.has_failed(lane) {
+                return false;
+            }
+            if self.acknowledged(lane) >= sequence {
+                return true;
+            }
+            wait.await;
+        }
+    }
+
+    /// Makes a durable frame's batches visible, then wakes the waiting tasks.
+    pub(in crate::shard) fn acknowledge(&self, times: &FrameTimes, flight: InFlightFrame<D>) {
+        let (lane, commit) = (flight.lane, self.commits.get() + 1);
+        self.commits.set(commit);
+        {
+            let mut state = self.state_mut(lane);
+            let mut table = self.table.borrow_mut();
+            let mut slots = self.buffer.spare_slots();
+            let mut bytes = 0;
+            for entry in &flight.entries {
+                if self.apply_durable_entry(&mut table, commit, entry, &flight) {
+                    if slots.last() != Some(&entry.slot) {
+                        slots.push(entry.slot);
+                    }
+                    bytes += entry.bytes as usize;
+                }
+            }
+            self.buffer.add_frame(commit, slots, bytes);
+            if times.flushed {
+                state.flush_mark = flight.sequence;
+            }
+            self.count_commit(lane, times);
+            state.recent.note(*times);
+            state.sealed.pop_front();
+            self.lanes[lane].acknowledged.set(flight.sequence);
+            self.buffer.evict_if_pool_low(&mut table, &self.env.disk);
+            if buggify(Site::EvictTails) {
+                self.buffer.evict(&mut table, usize::MAX / 2, &self.env.disk);
+            }
+            for entry in &flight.entries {
+                table.note_change(entry.slot);
+            }
+            if state.spare_entries.len() < SPARE_LISTS {
+                let mut entries = flight.entries;
+                entries.clear();
+                state.spare_entries.push(entries);
+            }
+        }
+        self.env.signals.committed.notify();
+        self.env.signals.commit_wakeup.notify();
+        self.wake_lane_changes();
+        if self.writer_is_due() {
+            self.env.signals.writer_wakeup.notify();
+        }
+    }
+
+    fn writer_is_due(&self) -> bool {
+        self.buffer.has_writes(&self.env.disk)
+            || self.needed_journal_bytes().is_some()
+            || self.checkpoint_due()
+    }
+
+    /// Applies one entry of a durable frame, adding its batch to the partition's in-memory tail. Returns false if the
+    /// partition was removed or the entry has no batch.
+    fn apply_durable_entry(
+        &self,
+        table: &mut Partitions<D>,
+        commit: u64,
+        entry: &FrameEntry,
+        flight: &InFlightFrame<D>,
+    ) -> bool {
+        let Some(partition) = table.partition(entry.slot) else { return false };
+        if entry.bytes == 0 {
+            partition.offsets.raise_log_start(entry.base_offset);
+            return false;
+        }
+        let (layout, frame) = match entry.stored {
+            BatchStorage::Extent(index) => (flight.extents[index as usize].placement(entry), None),
+            BatchStorage::Frame => (TailBatchLayout::Whole, flight.location),
+        };
+        partition.on_durable(TailBatch {
+            base_offset: entry.base_offset,
+            last_offset: entry.last_offset,
+            max_timestamp: entry.max_timestamp,
+            segment: entry.segment,
+            position: entry.position as u32,
+            bytes: entry.bytes,
+            sequence: commit,
+            slices: batch_slices(entry, &flight.chunks, &flight.extents),
+            layout,
+            source: frame
+                .map(|frame| JournalLocation { position: frame.position + u64::from(entry.start), ..frame }),
+        });
+        self.buffer.mark_dirty(table, entry.slot);
+        true
+    }
+
+    fn count_commit(&self, lane: Lane, times: &FrameTimes) {
+        if lane == Lane::Durable {
+            self.buffer.record_commit(times.sealed, times.written, times.durable, times.bytes);
+        }
+        let mut stats = self.env.stats();
+        stats.commits += 1;
+        stats.journal_bytes += times.bytes;
+        match lane {
+            Lane::Durable => stats.flushes += 1,
+            Lane::Relaxed => {
+                stats.relaxed_commits += 1;
+                stats.relaxed_bytes += times.bytes;
+            }
+        }
+    }
+}

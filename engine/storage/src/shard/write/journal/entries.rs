@@ -1,0 +1,156 @@
+//! Journals partition states and log start offsets.
+//!
+//! A state entry uses the same encoding as a partition in a checkpoint. Files are deleted on the strength of these
+//! entries, so they go to the durable lane even for relaxed topics, whose cached frames then need no flush.
+
+use base::io::Disk;
+use base::{Offset, WallMs};
+
+use super::state::{FRAME_BYTES_TARGET, Journal, LaneState};
+use super::ticket::Ticket;
+use crate::journal::{BatchPlacement, FRAME_BYTES_MAX, Lane};
+use crate::partition::hosted::Partition;
+use crate::partition::stored::PartitionState;
+use crate::shard::context::table::state::Partitions;
+use crate::shard::replication::quiesce_error::QuiesceError;
+use crate::shard::write::checkpoint::format::encode_state;
+
+impl<D: Disk> Journal<D> {
+    /// Adds a partition's full state to the open frame, waiting under backpressure as long as `is_current` holds.
+    /// `apply` updates the partition table as soon as the entry is added, with no await in between. `stored` must have
+    /// a new generation.
+    pub(in crate::shard) async fn push_state(
+        &self,
+        slot: u32,
+        stored: &PartitionState,
+        is_current: impl Fn(&Partition<D>) -> bool,
+        apply: impl FnOnce(&mut Partitions<D>),
+    ) -> Result<Ticket, QuiesceError> {
+        let payload = encode_state(stored);
+        assert!(
+            payload.len() < FRAME_BYTES_MAX / 2,
+            "the state of {} is too large for a frame: {} bytes",
+            stored.key,
+            payload.len()
+        );
+        loop {
+            if self.health.is_offline() || self.health.is_draining() {
+                return Err(QuiesceError::Offline);
+            }
+            let pushed = {
+                let mut state = self.state_mut(Lane::Durable);
+                let mut table = self.table.borrow_mut();
+                let now = self.clock.now().wall;
+                if !table.partition(slot).is_some_and(|partition| is_current(partition)) {
+                    return Err(QuiesceError::Superseded);
+                }
+                state.try_push_state(slot, stored, &payload, now, &self.env.disk)
+            };
+            if let Some(ticket) = pushed {
+                apply(&mut self.table.borrow_mut());
+                // Batches of the new generation must not enter the relaxed lane before this entry is durable.
+                if let Some(partition) = self.table.borrow_mut().partition(slot) {
+                    (partition.lane, partition.log_end_frame) =
+                        (Lane::Durable, ticket.sequence(Lane::Durable));
+                }
+                self.env.signals.commit_wakeup.notify();
+                return Ok(ticket);
+            }
+            self.buffer.wait_for_capacity().await;
+        }
+    }
+
+    /// Durably advances the log start offset. Returns false if the shard is offline or the partition was removed.
+    pub(in crate::shard) async fn raise_log_start(&self, slot: u32, log_start: Offset) -> bool {
+        loop {
+            if self.health.is_offline() {
+                return false;
+            }
+            let pushed = {
+                let mut state = self.state_mut(Lane::Durable);
+                let table = self.table.borrow();
+                state.push_log_start(&table, slot, log_start, self.clock.now().wall, &self.env.disk)
+            };
+            match pushed {
+                Some(Ok(ticket)) => {
+                    self.env.signals.commit_wakeup.notify();
+                    return self.until_durable(ticket).await.is_ok();
+                }
+                Some(Err(())) => self.buffer.wait_for_capacity().await,
+                None => return false,
+            }
+        }
+    }
+
+    /// Adds a new log start offset to the open frame. Returns `None` if the partition was removed, and `Err` if the
+    /// caller must wait and retry.
+    pub(in crate::shard) fn push_log_start(
+        &self,
+        table: &Partitions<D>,
+        slot: u32,
+        log_start: Offset,
+        now: WallMs,
+        disk: &D,
+    ) -> Option<Result<Ticket, ()>> {
+        self.state_mut(Lane::Durable).push_log_start(table, slot, log_start, now, disk)
+    }
+}
+
+impl<D: Disk> LaneState<D> {
+    /// Adds an encoded state entry to the open frame. Returns `None` if it does not fit.
+    fn try_push_state(
+        &mut self,
+        slot: u32,
+        stored: &PartitionState,
+        payload: &[u8],
+        now: WallMs,
+        disk: &D,
+    ) -> Option<Ticket> {
+        if !self.frame.fits(payload.len(), FRAME_BYTES_TARGET) {
+            return None;
+        }
+        let end = stored.segments.end_place();
+        let place = BatchPlacement {
+            key: stored.key,
+            generation: stored.generation,
+            leader_epoch: stored.epochs.latest().unwrap_or_default(),
+            base_offset: stored.log_start,
+            last_offset: stored.segments.end(),
+            segment: end.segment,
+            position: u64::from(end.position),
+            appended_at: now,
+        };
+        // State entries are rare and block other work, so allocate outside the pool rather than wait.
+        let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
+        self.frame.push_state(slot, &place, payload, take).ok()?;
+        self.last_state = self.sequence;
+        Some(Ticket::new(Lane::Durable, self.sequence))
+    }
+
+    fn push_log_start(
+        &mut self,
+        table: &Partitions<D>,
+        slot: u32,
+        log_start: Offset,
+        now: WallMs,
+        disk: &D,
+    ) -> Option<Result<Ticket, ()>> {
+        let partition = table.slots().get(slot as usize)?.as_deref()?;
+        if !self.frame.fits(0, FRAME_BYTES_TARGET) || partition.is_quiesced() {
+            return Some(Err(()));
+        }
+        let end = partition.head.end_place();
+        let place = BatchPlacement {
+            key: partition.key,
+            generation: partition.generation,
+            leader_epoch: partition.leader_epoch,
+            base_offset: log_start.max(partition.offsets.log_start()),
+            last_offset: log_start.max(partition.offsets.log_start()),
+            segment: end.segment,
+            position: u64::from(end.position),
+            appended_at: now,
+        };
+        let pushed = self.frame.push_log_start(slot, &place, |bytes| disk.take(bytes));
+        Some(pushed.map(|()| Ticket::new(Lane::Durable, self.sequence)).map_err(|_| ()))
+    }
+}

@@ -1,0 +1,85 @@
+//! Saves the records of journal files that are deleted while the shard runs.
+//!
+//! An open file accepts writes and flushes after its name is gone, but no recovery would find them. Its records are
+//! still in memory, in their segments or readable through the open handle, so checkpoints can make the file unnecessary.
+
+use std::time::Duration;
+
+use base::io::{Disk, DiskFault, DiskResult, Runtime};
+
+use super::backlog::read::Unreadable;
+use crate::journal::{JournalFile, Lane};
+use crate::shard::components::Shard;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A backlog can retain thousands of files, so each check takes only this many of them, in turn.
+const BACKLOG_FILES_PER_CHECK: usize = 16;
+
+/// The time for the broker to notice that the whole directory is gone, in which case nothing may be written to it.
+const CONFIRM_DELAY: Duration = Duration::from_millis(500);
+
+impl<D: Disk> Shard<D> {
+    /// Checks the journal files until the shard stops.
+    pub(in crate::shard) async fn watch_journal_files<R: Runtime<Disk = D>>(self, runtime: R) {
+        let (journal, mut unsaved) = (&self.inner.journal, Vec::new());
+        for turn in 0_usize.. {
+            runtime.beat(CHECK_INTERVAL).await;
+            let (mut sample, backlog) = (journal.ring_files(), journal.backlog_files());
+            let mut groups = backlog.chunks(BACKLOG_FILES_PER_CHECK);
+            sample.extend(groups.nth(turn % groups.len().max(1)).unwrap_or_default());
+            let mut lost = journal.lost_files(sample).await;
+            if !lost.is_empty() {
+                runtime.sleep(CONFIRM_DELAY).await;
+                lost = journal.lost_files([journal.ring_files(), journal.backlog_files()].concat()).await;
+            }
+            if self.inner.health.is_stopping() {
+                return;
+            }
+            unsaved.extend(lost.into_iter().filter(|file| journal.abandon(*file)));
+            if !unsaved.is_empty() {
+                match Box::pin(self.save_records(&unsaved)).await {
+                    Ok(true) => unsaved.clear(),
+                    Ok(false) => {}
+                    Err(error) => {
+                        tracing::error!(%error, "failed to save the records of a lost journal file; will retry")
+                    }
+                }
+            }
+        }
+    }
+
+    /// Makes both checkpoints independent of the `lost` files. Returns false if that has to be tried again.
+    async fn save_records(&self, lost: &[JournalFile]) -> DiskResult<bool> {
+        let inner = &self.inner;
+        for lane in Lane::ALL {
+            if !inner.journal.until_acknowledged(lane, inner.journal.sequence(lane) - 1).await {
+                return Ok(false);
+            }
+        }
+        // After this checkpoint, no further batch of these files can enter the backlog.
+        if !self.checkpoint_unless_stopping().await? {
+            return Ok(false);
+        }
+        let has_readable_backlog = |file: &JournalFile| {
+            file.lane() == Lane::Durable
+                && inner.journal.retained_bytes(file.number).is_some()
+                && inner.journal.open_handle(file.number).is_some()
+        };
+        if lost.iter().any(has_readable_backlog) {
+            let slots = inner.table.borrow().slots().len() as u32;
+            for slot in 0..slots {
+                match inner.backfiller.backfill_partition(slot, Unreadable::Fail).await {
+                    // It also needs a lost file that is not open. The background backfill reports that, and retries.
+                    Err(error) if error.fault == DiskFault::NotFound => {}
+                    backfilled => backfilled?,
+                }
+            }
+        }
+        Ok(self.checkpoint_unless_stopping().await? && self.checkpoint_unless_stopping().await?)
+    }
+
+    async fn checkpoint_unless_stopping(&self) -> DiskResult<bool> {
+        Ok(!self.inner.health.is_stopping() && self.inner.checkpointer.take_checkpoint().await?)
+    }
+}

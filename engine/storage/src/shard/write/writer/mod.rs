@@ -1,0 +1,15 @@
+//! Copies acknowledged batches to their segments, rolls segments and handles their I/O errors.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `state` | The `SegmentWriter` type, its state and its invariants |
+//! | `defer` | Leaves gathered batches in the journal instead of writing them to their segment |
+//! | `failed_flush` | Recovers the active segment after a failed flush |
+//! | `shutdown` | Seals the active segments and writes the partition metadata files at a clean shutdown |
+//! | `write` | The segment writer: copies acknowledged batches from memory to their segment files |
+
+pub(in crate::shard) mod defer;
+pub(in crate::shard) mod failed_flush;
+pub(in crate::shard) mod shutdown;
+pub(in crate::shard) mod state;
+pub(in crate::shard) mod write;

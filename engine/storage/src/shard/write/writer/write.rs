@@ -1,0 +1,450 @@
+//! The segment writer: copies acknowledged batches from memory to their segment files.
+//!
+//! Several workers run concurrently, each on a different partition. Only full blocks are written to an active segment;
+//! the remainder stays in memory as the partition's open block. A block that a checkpoint depends on is therefore never
+//! rewritten: the checkpoint stores the open block, and the journal stores all later data.
+
+use std::rc::Rc;
+
+use base::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX};
+use base::{Bug, Offset, Site, buggify, planted};
+use futures_util::future::join_all;
+use smallvec::SmallVec;
+
+use super::state::SegmentWriter;
+use crate::log::names::SegmentFile;
+use crate::log::segments::BatchLocation;
+use crate::partition::next_write::{GatheredWrite, SegmentFailure, SegmentWriteStep};
+use crate::partition::segment_file::{FileKey, SegmentHandle};
+use crate::shard::disk::space::admission::SpaceLevel;
+use crate::shard::disk::transfer::write_chunks;
+
+/// The usual number of partitions written concurrently. Segment writes compete with the journal for the device: 8
+/// workers double the tail latency of acknowledgements, while fewer than 3 cannot keep up with small segments.
+const WORKERS: usize = 3;
+
+/// The number of partitions written concurrently when the writer is lagging. A load spread over many partitions frees
+/// memory through small writes, and three of those do not saturate the device.
+const WORKERS_WHEN_LAGGING: usize = 8;
+
+/// The maximum number of buffers in flight for one partition.
+const BUFFERS_IN_FLIGHT: usize = 4;
+
+impl<D: Disk> SegmentWriter<D> {
+    /// Runs one segment worker. An `is_extra` worker is active only while the writer is lagging.
+    async fn run_segment_worker(&self, is_extra: bool) {
+        let mut gathered = GatheredWrite::new();
+        loop {
+            let wait = self.env.signals.writer_wakeup.wait();
+            let slot = {
+                let mut table = self.table.borrow_mut();
+                let is_idle = is_extra && !self.buffer.above_write_behind(&self.env.disk);
+                if is_idle { None } else { self.buffer.next_write(&mut table, &self.env.disk) }
+            };
+            let Some(slot) = slot else {
+                if self.health.is_closing() {
+                    return;
+                }
+                wait.await;
+                continue;
+            };
+            self.write_slot(slot, &mut gathered).await;
+        }
+    }
+
+    /// Writes all pending batches to segments without the background tasks. Recovery calls this between journal reads.
+    ///
+    /// # Errors
+    /// Returns the disk error if a partition could not be written. The journal must then be kept.
+    pub(in crate::shard) async fn write_everything(&self) -> DiskResult<()> {
+        self.buffer.set_force_limit(u64::MAX);
+        join_all((0..WORKERS_WHEN_LAGGING).map(|_| async {
+            let mut gathered = GatheredWrite::new();
+            loop {
+                let slot = self.buffer.next_write(&mut self.table.borrow_mut(), &self.env.disk);
+                let Some(slot) = slot else { return };
+                self.write_slot(slot, &mut gathered).await;
+            }
+        }))
+        .await;
+        let mut state = self.state.borrow_mut();
+        let mut table = self.table.borrow_mut();
+        self.buffer.set_force_limit(0);
+        while self.buffer.evict(&mut table, usize::MAX / 2, &self.env.disk) {}
+        for partition in table.iter_mut() {
+            partition.tail.evict(u64::MAX);
+        }
+        match state.error.take() {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
+    }
+
+    async fn write_slot(&self, slot: u32, gathered: &mut GatheredWrite<D::Chunk>) {
+        let written = self.write_partition(slot, gathered).await;
+        if let Err(error) = &written {
+            self.space.record_if_out_of_space(error);
+            self.segment_failed(slot, error, SegmentFailure::Write);
+        }
+        let mut table = self.table.borrow_mut();
+        if let Some(partition) = table.partition(slot).filter(|_| written.is_ok())
+            && std::mem::take(&mut partition.offline)
+        {
+            tracing::warn!(topic = %self.env.topic_name(partition.key), partition = %partition.key, "segment write succeeded; the partition accepts appends again");
+        }
+        self.buffer.release_write_lock(&mut table, slot);
+        self.buffer.evict_if_pool_low(&mut table, &self.env.disk);
+        drop(table);
+        self.env.signals.capacity_freed.notify();
+        self.env.signals.files.notify();
+    }
+
+    /// Takes a partition offline after a file error, until a retry succeeds. After a failed flush, everything written
+    /// since the last successful flush is uncertain and is rewritten too.
+    pub(in crate::shard) fn segment_failed(&self, slot: u32, error: &DiskError, failure: SegmentFailure) {
+        let mut state = self.state.borrow_mut();
+        let mut table = self.table.borrow_mut();
+        self.recycler.record_if_timed_out(error);
+        self.env.stats().segment_errors += 1;
+        state.error = Some(error.clone());
+        state.any_offline = true;
+        table.note_unhealthy();
+        let Some(partition) = table.partition(slot) else { return };
+        if !partition.offline && !self.health.has_lost_directory() {
+            tracing::error!(topic = %self.env.topic_name(partition.key), partition = %partition.key, %error, "segment I/O failed; the partition rejects appends until a retry succeeds");
+        }
+        partition.offline = true;
+        if failure == SegmentFailure::Flush {
+            partition.on_flush_failed();
+        }
+    }
+
+    /// Writes one partition until the remainder is smaller than a full transfer and no checkpoint needs it.
+    async fn write_partition(&self, slot: u32, gathered: &mut GatheredWrite<D::Chunk>) -> DiskResult<()> {
+        self.rewrite_after_failed_flush(slot).await?;
+        loop {
+            let step = {
+                let mut table = self.table.borrow_mut();
+                let Some(partition) = table.partition(slot) else { return Ok(()) };
+                partition.next_step(gathered)
+            };
+            match step {
+                SegmentWriteStep::Idle => return Ok(()),
+                SegmentWriteStep::Open => drop(self.open_active(slot).await?),
+                SegmentWriteStep::Buffer => {
+                    gathered.keep_open_block();
+                    self.buffer.record_copy(gathered.bytes as u64);
+                    self.complete_segment_write(slot, gathered, None).await?;
+                    if !self.buffer.should_keep_writing(&self.table.borrow(), slot) {
+                        return Ok(());
+                    }
+                }
+                SegmentWriteStep::SyncDirectory(dir) => self.sync_segment_dir(slot, &dir).await?,
+                SegmentWriteStep::Roll => self.roll_segment(slot).await?,
+                SegmentWriteStep::Write { file, at } => {
+                    self.write_or_defer(slot, &file, at, gathered).await?;
+                    let table = self.table.borrow();
+                    if !self.buffer.should_keep_writing(&table, slot) {
+                        return Ok(());
+                    }
+                    // A busy partition keeps its worker, but a checkpoint may only be waiting for this write.
+                    self.env.signals.files.notify();
+                }
+            }
+        }
+    }
+
+    async fn write_or_defer(
+        &self,
+        slot: u32,
+        file: &SegmentHandle<D>,
+        at: u64,
+        gathered: &mut GatheredWrite<D::Chunk>,
+    ) -> DiskResult<()> {
+        let deferral = self.plan_deferral(slot, gathered);
+        if deferral.is_none() || self.uses_extents(slot) {
+            self.preallocate_segment(slot, file, gathered.bytes).await?;
+        }
+        if let Some(start) = deferral
+            && self.defer_blocks(slot, file, (at, start), gathered).await?
+        {
+            return self.complete_segment_write(slot, gathered, None).await;
+        }
+        self.write_blocks(file, at, gathered).await?;
+        self.buffer.record_copy(gathered.bytes as u64);
+        self.complete_segment_write(slot, gathered, Some(file)).await
+    }
+
+    /// Whether the partition needs allocated blocks even while its copies are deferred.
+    fn uses_extents(&self, slot: u32) -> bool {
+        self.table.borrow_mut().partition(slot).is_some_and(|p| p.largest_extent_bytes > 0)
+    }
+
+    /// Grows a segment file ahead of a write of `appended` bytes, without using reserved disk space. Running out of
+    /// space is not an error here, because the data itself may still fit.
+    async fn preallocate_segment(&self, slot: u32, file: &D::File, appended: usize) -> DiskResult<()> {
+        // Recovery does not know how much space is free.
+        if self.env.is_recovering() || self.space.space_level() != SpaceLevel::Plenty {
+            return Ok(());
+        }
+        let (from, bytes) = {
+            let mut table = self.table.borrow_mut();
+            let Some(partition) = table.partition(slot) else { return Ok(()) };
+            let Some(bytes) = partition.segment_growth(appended) else { return Ok(()) };
+            // Deferred ranges must stay holes, or their bytes would take space twice.
+            let from = partition.segment.aligned;
+            let additional = bytes.saturating_sub(partition.segment.reserved.max(from));
+            if !self.space.has_space_for(additional) || buggify(Site::NothingAhead) {
+                partition.segment.allocated = partition.segment.reserved;
+                return Ok(());
+            }
+            self.space.record_admitted(additional);
+            (from, bytes)
+        };
+        let allocated = self.env.disk.allocate_from(file, from, bytes).await;
+        if let Err(error) = &allocated
+            && !self.space.record_if_out_of_space(error)
+        {
+            return allocated;
+        }
+        if let Some(partition) = self.table.borrow_mut().partition(slot) {
+            let segment = &mut partition.segment;
+            match allocated {
+                Ok(()) => segment.reserved = bytes,
+                Err(_) => segment.allocated = segment.reserved,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the active segment's file, opening it if necessary. `None` if the partition was removed.
+    pub(in crate::shard) async fn open_active(&self, slot: u32) -> DiskResult<Option<SegmentHandle<D>>> {
+        let (key, opened, written) = {
+            let mut table = self.table.borrow_mut();
+            let Some(partition) = table.partition(slot) else { return Ok(None) };
+            let segment = &partition.segment;
+            if let Some(file) = segment.file.upgrade() {
+                return Ok(Some(file));
+            }
+            (partition.file_key(SegmentFile::Log), segment.opened, segment.aligned > 0)
+        };
+        if !opened {
+            // No sync is needed yet: `finish_checkpoint` syncs directories before a checkpoint refers to the segment.
+            self.env.disk.add_dir(&FileName::partition_dir(key.partition)).await?;
+        }
+        let reused = !opened && !written && self.recycler.reuse_segment(key).await?;
+        let file = self.files.file_to_write(key).await?;
+        let bytes = if opened { 0 } else { self.env.disk.len(&file).await? };
+        let in_place = match reused {
+            true => self.env.disk.bytes_in_place(&file).await?,
+            false if planted(Bug::TrustFreshBlocks) => bytes,
+            false => 0,
+        };
+        let mut table = self.table.borrow_mut();
+        if !opened {
+            self.files.mark_dir_unsynced(key.partition);
+        }
+        if let Some(partition) = table.partition(slot)
+            && partition.file_key(SegmentFile::Log) == key
+        {
+            let segment = &mut partition.segment;
+            segment.file = Rc::downgrade(&file);
+            if !segment.opened {
+                segment.opened = true;
+                segment.allocated = bytes;
+                segment.reserved = bytes;
+                segment.recycled_bytes = in_place / BLOCK as u64 * BLOCK as u64;
+            }
+        }
+        Ok(Some(file))
+    }
+
+    /// Makes the active segment's directory entries durable, so that journaled extents can refer to the file.
+    async fn sync_segment_dir(&self, slot: u32, dir: &FileName) -> DiskResult<()> {
+        self.env.disk.make_dir(dir).await?;
+        self.env.disk.sync_dir(dir).await?;
+        if let Some(partition) = self.table.borrow_mut().partition(slot) {
+            partition.segment.directory_synced = true;
+        }
+        Ok(())
+    }
+
+    /// Writes the full blocks formed by the open block and the gathered batches. The remainder, or the bytes that
+    /// follow an extent, become the new open block in `gathered`.
+    async fn write_blocks(
+        &self,
+        file: &D::File,
+        mut at: u64,
+        gathered: &mut GatheredWrite<D::Chunk>,
+    ) -> DiskResult<()> {
+        let total = gathered.total_bytes();
+        let mut blocks = total / BLOCK * BLOCK;
+        assert!(
+            gathered.extent_bytes == 0 || blocks == total,
+            "the data before an extent must be block-aligned"
+        );
+        let mut copied = 0;
+        while blocks > 0 {
+            let mut chunks: SmallVec<[D::Chunk; BUFFERS_IN_FLIGHT]> = SmallVec::new();
+            while blocks > 0 && chunks.len() < BUFFERS_IN_FLIGHT {
+                let bytes = blocks.min(IO_BYTES_MAX);
+                // A worker waits for memory only while it holds no buffers. Otherwise workers could deadlock.
+                let taken = if chunks.is_empty() {
+                    Some(self.buffer.acquire_io_buffer(bytes).await)
+                } else {
+                    self.env.disk.take(bytes)
+                };
+                let Some(mut buffer) = taken else { break };
+                gathered.copy_to(copied, &mut buffer[..bytes]);
+                copied += bytes;
+                chunks.push(self.env.disk.seal(buffer, bytes));
+                blocks -= bytes;
+            }
+            at = write_chunks(&self.env.disk, file, at, &chunks).await?;
+            drop(chunks);
+            self.env.signals.capacity_freed.notify();
+        }
+        gathered.keep_open_block();
+        Ok(())
+    }
+
+    /// Advances the partition past the batches that are now written, deferred or in the open block, and writes any index
+    /// blocks that have become full.
+    async fn complete_segment_write(
+        &self,
+        slot: u32,
+        gathered: &mut GatheredWrite<D::Chunk>,
+        file: Option<&SegmentHandle<D>>,
+    ) -> DiskResult<()> {
+        let blocks = {
+            let mut table = self.table.borrow_mut();
+            let Some(partition) = table.partition(slot) else { return Ok(()) };
+            let bytes = partition.apply_write(gathered, self.clock.now());
+            self.buffer.mark_written(bytes);
+            if let Some(file) = file {
+                self.files.mark_unflushed(partition.file_key(SegmentFile::Log), file);
+            }
+            partition.full_index_blocks()
+        };
+        gathered.slices.clear();
+        gathered.last.clear();
+        for (key, at, bytes) in blocks {
+            self.write_index(key, at, &bytes).await?;
+            if let Some(partition) = self.table.borrow_mut().partition(slot) {
+                partition.index_written(key, at + bytes.len() as u64);
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes whole blocks of an index file, which the next checkpoint makes durable.
+    async fn write_index(&self, key: FileKey, at: u64, bytes: &[u8]) -> DiskResult<SegmentHandle<D>> {
+        let file = self.files.file_to_write(key).await?;
+        // Writing the first block of an index creates its file.
+        if at == 0 {
+            self.files.mark_dir_unsynced(key.partition);
+        }
+        self.buffer.write_padded(&file, at, bytes).await?;
+        self.files.mark_unflushed(key, &file);
+        Ok(file)
+    }
+
+    /// Closes the active segment: writes its last block, truncates and flushes its files, and saves the producer state
+    /// as the next segment's `.snapshot`.
+    async fn roll_segment(&self, slot: u32) -> DiskResult<()> {
+        self.finish_segment(slot).await?;
+        let next = {
+            let mut table = self.table.borrow_mut();
+            let Some(partition) = table.partition(slot) else { return Ok(()) };
+            let next = partition.tail.unwritten().next().expect("a batch follows every roll").segment;
+            // Roll the segment list and the writer together, since a checkpoint may run before the next write.
+            partition.written.roll(self.clock.now());
+            assert!(partition.written.end_place() == BatchLocation { segment: next, position: 0 });
+            partition.roll_segment(next);
+            self.env.stats().segments_rolled += 1;
+            next
+        };
+        self.write_snapshot(slot, next).await
+    }
+
+    /// Writes the producer state as of `offset` to `<offset>.snapshot`, unless it is empty.
+    pub(in crate::shard) async fn write_snapshot(&self, slot: u32, offset: Offset) -> DiskResult<()> {
+        let (dir, snapshot) = {
+            let mut table = self.table.borrow_mut();
+            let Some(partition) = table.partition(slot) else { return Ok(()) };
+            (FileName::partition_dir(partition.key), partition.producers.snapshot_below(offset))
+        };
+        if snapshot.is_empty() {
+            return Ok(());
+        }
+        self.env.disk.make_dir(&dir).await?;
+        let name = dir.join(SegmentFile::Snapshot.name(offset));
+        self.env.disk.replace(&name, snapshot.encode_snapshot()).await
+    }
+
+    /// Writes out the active segment's files, truncates them to their exact lengths and flushes them. The in-memory
+    /// open block remains authoritative until the segment is rolled. The caller must hold the partition's write lock.
+    ///
+    /// A failed flush may lose data even if a second flush succeeds, so a retry rewrites that data first. The error may
+    /// be reported to a checkpoint's flush instead, so this also waits for any such flush of the segment.
+    pub(in crate::shard) async fn finish_segment(&self, slot: u32) -> DiskResult<()> {
+        if self.table.borrow_mut().partition(slot).is_none_or(|p| p.segment.size() == 0) {
+            return Ok(());
+        }
+        self.rewrite_after_failed_flush(slot).await?;
+        // After recovery the file is not open yet, and its last block exists only in memory.
+        let Some(file) = self.open_active(slot).await? else { return Ok(()) };
+        let (log, at, open, size, flush_failures) = {
+            let mut table = self.table.borrow_mut();
+            let Some(partition) = table.partition(slot) else { return Ok(()) };
+            partition.segment.index.finish();
+            let segment = &partition.segment;
+            let log = partition.file_key(SegmentFile::Log);
+            (log, segment.aligned, segment.open.clone(), segment.size(), partition.flush_failures)
+        };
+        let disk = &self.env.disk;
+        if !open.is_empty() {
+            self.buffer.write_padded(&file, at, &open).await?;
+        }
+        disk.truncate(&file, size).await?;
+        self.flush_segment(slot, &file).await?;
+        drop(file);
+        self.files.until_no_checkpoint_flushes(log).await;
+        let ends = {
+            let mut table = self.table.borrow_mut();
+            if table.partition(slot).is_some_and(|p| p.flush_failures != flush_failures) {
+                return Err(DiskError::found(DiskOp::Flush, log.name()));
+            }
+            self.files.mark_flushed(log);
+            let Some(partition) = table.partition(slot) else { return Ok(()) };
+            (partition.segment.allocated, partition.segment.reserved) = (size, 0);
+            partition.segment.recycled_bytes = 0;
+            partition.segment.flushed = partition.segment.aligned;
+            partition.index_remainders()
+        };
+        for (key, at, bytes) in ends {
+            let file = self.write_index(key, at, &bytes).await?;
+            disk.truncate(&file, at + bytes.len() as u64).await?;
+            // Keep the index marked unflushed until this completes, because a concurrent checkpoint may depend on it.
+            self.flush_segment(slot, &file).await?;
+            self.files.mark_flushed(key);
+        }
+        if let Some(partition) = self.table.borrow_mut().partition(slot) {
+            partition.segment.sealed = true;
+        }
+        Ok(())
+    }
+
+    async fn flush_segment(&self, slot: u32, file: &D::File) -> DiskResult<()> {
+        let flushed = self.env.disk.flush(file).await;
+        if let Err(error) = &flushed {
+            self.segment_failed(slot, error, SegmentFailure::Flush);
+        }
+        flushed
+    }
+
+    /// Runs the segment workers until the shard closes.
+    pub(in crate::shard) async fn run_segment_workers(&self) {
+        join_all((0..WORKERS_WHEN_LAGGING).map(|number| self.run_segment_worker(number >= WORKERS))).await;
+    }
+}

@@ -1,0 +1,140 @@
+//! Readers that are behind: how far the disk is ahead of them, and what the system's memory keeps for them.
+
+use std::time::Duration;
+
+use base::Offset;
+use base::io::BLOCK;
+use metadata::config::TopicSettings;
+use sim_machine::script::{batch, fills, hosted, journals, key, open, produce};
+use sim_machine::{PageCorruption, SimDisk, World};
+use storage::shard::{ScrubLimits, Shard, ShardSettings};
+
+const POOL: usize = 32 << 20;
+const BATCHES: u8 = 250;
+const BATCH: usize = 60_000;
+const LOG: u64 = BATCHES as u64 * BATCH as u64;
+const ANSWER: u64 = 800_000;
+
+/// What a read of a slow disk takes.
+const SLOW: Duration = Duration::from_millis(20);
+
+/// Has `script` read a partition of which nothing is in the pool.
+fn behind(caches_reads: bool, script: impl AsyncFnOnce(&World, &Shard<SimDisk>) + 'static) {
+    behind_batches((BATCHES, BATCH), caches_reads, script);
+}
+
+/// The same with so many batches of so many bytes.
+fn behind_batches(
+    (batches, bytes): (u8, usize),
+    caches_reads: bool,
+    script: impl AsyncFnOnce(&World, &Shard<SimDisk>) + 'static,
+) {
+    let start = async move |w: &World| {
+        let topic = TopicSettings { retention_ms: None, ..TopicSettings::default() };
+        open(w, POOL, &hosted(1, &topic), ShardSettings { caches_reads, ..journals(4 << 20) }).await.0
+    };
+    let world = World::new(1);
+    world.run(|w| async move {
+        let shard = start(&w).await;
+        for fill in 0..batches {
+            produce(&w, &shard, key(0), &batch(fill, bytes)).await;
+        }
+        shard.close(w.now()).await.expect("closed");
+    });
+    world.kill();
+    world.run(|w| async move { script(&w, &start(&w).await).await });
+}
+
+/// Reads all of it. Tenths of the log that came from its file meanwhile, and those of them that came by way of the system's memory.
+async fn pass(world: &World, shard: &Shard<SimDisk>) -> (u64, u64) {
+    let before = world.counters();
+    assert!(fills(shard, key(0)).await.into_iter().eq(0..BATCHES));
+    let after = world.counters();
+    let tenths = |bytes: u64| (10 * bytes + LOG / 2) / LOG;
+    (
+        tenths(after.segment_bytes_read - before.segment_bytes_read),
+        tenths(after.bytes_read_cached - before.bytes_read_cached),
+    )
+}
+
+#[test]
+fn the_first_reader_has_each_byte_read_once_and_directly_and_those_behind_it_use_the_systems_memory() {
+    behind(true, async |w, shard| {
+        w.faults(|f| f.reads_late = SLOW);
+        assert_eq!(pass(w, shard).await, (10, 0));
+        let (read, cached) = pass(w, shard).await;
+        assert!(cached >= 4 && cached + 1 >= read, "{cached} of {read} tenths");
+        w.sleep(Duration::from_secs(3600)).await;
+        assert_eq!(pass(w, shard).await.1, 0, "an hour later it is the first again");
+    });
+}
+
+#[test]
+fn nobody_uses_it_where_the_disk_is_fast_or_it_is_turned_off() {
+    for (caches_reads, late) in [(true, Duration::ZERO), (false, SLOW)] {
+        behind(caches_reads, async move |w, shard| {
+            w.faults(|f| f.reads_late = late);
+            assert_eq!([pass(w, shard).await.1, pass(w, shard).await.1], [0, 0]);
+        });
+    }
+}
+
+#[test]
+fn readers_go_back_to_the_disk_for_a_while_where_the_machine_has_no_time_for_the_systems_memory() {
+    behind(true, async |w, shard| {
+        w.faults(|f| f.reads_late = SLOW);
+        pass(w, shard).await;
+        w.faults(|f| f.cache_late = 20 * SLOW);
+        pass(w, shard).await;
+        pass(w, shard).await;
+        w.faults(|f| f.cache_late = Duration::ZERO);
+        let (read, cached) = pass(w, shard).await;
+        assert!(read >= 4 && cached == 0, "{cached} of {read} tenths");
+        w.sleep(Duration::from_secs(60)).await;
+        assert!(pass(w, shard).await.1 >= 4, "it is tried again");
+    });
+}
+
+#[test]
+fn what_rots_in_the_systems_memory_is_read_from_the_disk_and_is_no_damage() {
+    behind(true, async |w, shard| {
+        w.faults(|f| f.reads_late = SLOW);
+        pass(w, shard).await;
+        w.faults(|f| f.cache_rots = true);
+        pass(w, shard).await;
+        assert!(w.counters().bytes_read_cached > 0);
+        assert_eq!((pass(w, shard).await.1, shard.known_corruptions().len()), (0, 0));
+    });
+}
+
+/// A batch that was larger than one look was checked in the pages that a reader had left in memory.
+#[test]
+fn the_scrub_finds_what_rots_on_the_disk_while_readers_have_it_in_memory() {
+    behind_batches((3, 600_000), true, async |w, shard| {
+        assert_eq!(fills(shard, key(0)).await, [0, 1, 2]);
+        let segment = w.files(|name| name.ends_with(".log")).remove(0).0;
+        assert!(w.harm(&segment, 900_000 / BLOCK, PageCorruption::Bit));
+        shard.scrubber().set_scrub_limits(ScrubLimits { bytes_per_second: 64 << 20, interval_ms: 1_000_000 });
+        w.run_clock(shard, Duration::from_millis(20));
+        w.sleep(Duration::from_secs(2)).await;
+        let report = shard.scrubber().scrub_report();
+        assert_eq!((report.pass, report.in_progress, report.corrupt_ranges), (1, false, 1));
+    });
+}
+
+#[test]
+fn the_disk_is_further_ahead_of_a_fast_reader_than_of_a_far_one_and_not_ahead_of_a_slow_one() {
+    for (away_ms, answers) in [(1, 3..=5), (40, 1..=1), (5000, 0..=0)] {
+        behind(true, async move |w, shard| {
+            let (before, mut next, mut taken) = (w.counters().segment_bytes_read, Offset(0), 0);
+            for _ in 0..8 {
+                w.sleep(Duration::from_millis(away_ms)).await;
+                let fetched = shard.read(key(0), next, ANSWER as usize, true).await.expect("readable");
+                (next, taken) = (fetched.next, taken + fetched.bytes as u64);
+            }
+            w.sleep(Duration::from_millis(500)).await;
+            let ahead = w.counters().segment_bytes_read - before - taken;
+            assert!(answers.contains(&((ahead + ANSWER / 4) / ANSWER)), "{away_ms} ms: {ahead} bytes");
+        });
+    }
+}

@@ -1,0 +1,225 @@
+//! The durable and the relaxed journal lane: their isolation, lane changes, and the order of replay.
+
+use std::time::Duration;
+
+use ::storage::journal::LANE_GUARD_NAME;
+use ::storage::shard::{DeleteRecords, Shard};
+use base::io::DiskOp;
+use base::{LeaderEpoch, Offset};
+use metadata::config::TopicSettings;
+use sim_machine::faults::{CrashPoint, StepSide};
+use sim_machine::script::{append, batch, fills, journals, key, on_core, produce};
+use sim_machine::{Faults, SimDisk, World, script as storage};
+
+const DURABLE: i32 = 0;
+const RELAXED: i32 = 1;
+const NEVER: u64 = u64::MAX;
+const SEEDS: u64 = 20;
+const SLOW: Duration = Duration::from_secs(10);
+const SECOND: Duration = Duration::from_secs(1);
+
+fn flushing_every(flush_messages: u64) -> TopicSettings {
+    TopicSettings { flush_messages, retention_ms: None, ..TopicSettings::default() }
+}
+
+/// Opens a shard whose journal files hold 63 small frames each.
+async fn open(world: &World) -> Shard<SimDisk> {
+    let hosted =
+        [(DURABLE, 1), (RELAXED, NEVER)].map(|(index, n)| on_core(0, key(index), &flushing_every(n)));
+    let (shard, report) = storage::open(world, 8 << 20, &hosted, journals(256 << 10)).await;
+    assert_eq!((report.frames_corrupt, report.partitions_quarantined), (0, vec![]));
+    world.run_clock(&shard, Duration::from_millis(50));
+    shard
+}
+
+async fn send(world: &World, shard: &Shard<SimDisk>, index: i32, fills: std::ops::Range<u8>) {
+    for fill in fills {
+        produce(world, shard, key(index), &batch(fill, 100)).await;
+    }
+}
+
+/// Restarts, and returns the number of batches in the partition, which must be the first ones sent.
+fn recovered(world: &World, index: i32) -> u8 {
+    world.faults(|f| *f = Faults::default());
+    let fills = world.run(async move |w| fills(&open(&w).await, key(index)).await);
+    assert!(fills.iter().copied().eq(0..fills.len() as u8), "{fills:?}");
+    fills.len() as u8
+}
+
+fn lane_files(world: &World) -> usize {
+    world.files(|name| name.contains("journal-relaxed-") || name.ends_with(LANE_GUARD_NAME)).len()
+}
+
+#[test]
+fn durable_flushes_and_checkpoints_write_no_relaxed_pages() {
+    World::new(1).run(async |w| {
+        let shard = open(&w).await;
+        send(&w, &shard, RELAXED, 0..1).await;
+        let before = w.counters();
+        for fill in 1..=20 {
+            send(&w, &shard, RELAXED, fill..fill + 1).await;
+            send(&w, &shard, DURABLE, 0..10).await;
+        }
+        let (stats, after) = (shard.stats(), w.counters());
+        assert!(stats.checkpoints > 0);
+        assert_eq!((stats.flushes, stats.relaxed_commits, stats.relaxed_bytes_flushed), (200, 21, 0));
+        assert_eq!(after.bytes_written_cached - before.bytes_written_cached, 20 * 4096);
+        assert_eq!(after.bytes_written_back, before.bytes_written_back);
+    });
+}
+
+#[test]
+fn relaxed_appends_overtake_durable_frames_deletions_and_timed_flushes() {
+    World::new(1).run(async |w| {
+        let shard = open(&w).await;
+        shard.update(key(RELAXED), TopicSettings { flush_ms: 100, ..flushing_every(NEVER) });
+        send(&w, &shard, DURABLE, 0..1).await;
+        send(&w, &shard, RELAXED, 0..2).await;
+        w.faults(|f| f.flushes_late = SLOW);
+        let durable = append(&w, &shard, key(DURABLE), &batch(1, 100)).await;
+        let (deleting, deletion) =
+            (shard.clone(), DeleteRecords { key: key(RELAXED), before: Some(Offset(1)) });
+        w.spawn(async move { drop(deleting.retention().delete_records(&[deletion]).await) });
+        w.sleep(SECOND).await;
+        send(&w, &shard, RELAXED, 2..20).await;
+        assert!(!shard.durable().covers(durable));
+        assert_eq!(shard.stats().relaxed_flushes, 0);
+        w.sleep(SLOW).await;
+        assert_eq!(shard.stats().relaxed_flushes, 1);
+    });
+}
+
+#[test]
+fn flush_messages_and_flush_ms_cover_all_files_of_the_lane() {
+    for seed in 0..SEEDS {
+        let world = World::new(seed);
+        world.run(async move |w| {
+            let shard = open(&w).await;
+            send(&w, &shard, RELAXED, 0..69).await;
+            let timed = TopicSettings { flush_ms: 100, ..flushing_every(NEVER) };
+            shard.update(key(RELAXED), if seed % 2 == 0 { flushing_every(70) } else { timed });
+            send(&w, &shard, RELAXED, 69..70).await;
+            w.sleep(SECOND * (seed % 2) as u32).await;
+        });
+        world.crash();
+        assert_eq!(recovered(&world, RELAXED), 70, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_partition_that_keeps_changing_lanes_is_replayed_in_order() {
+    for seed in 0..2 * SEEDS {
+        let world = World::new(seed);
+        world.run(async |w| {
+            let shard = open(&w).await;
+            for fill in 0..18 {
+                shard.update(key(RELAXED), flushing_every(if fill / 3 % 2 == 0 { NEVER } else { 1 }));
+                append(&w, &shard, key(RELAXED), &batch(fill, 100)).await;
+                append(&w, &shard, key(DURABLE), &batch(fill, 100)).await;
+            }
+            send(&w, &shard, RELAXED, 18..19).await;
+            assert_eq!((shard.stats().lane_changes, shard.stats().checkpoints), (5, 0));
+        });
+        if seed % 2 == 0 {
+            world.crash()
+        } else {
+            world.kill()
+        }
+        assert_eq!(recovered(&world, RELAXED), 19, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_durable_batch_waits_for_its_relaxed_predecessors_if_their_flush_is_slow_or_fails() {
+    for seed in 0..2 * SEEDS {
+        let world = World::new(seed);
+        world.run(async move |w| {
+            let shard = open(&w).await;
+            send(&w, &shard, DURABLE, 0..1).await;
+            send(&w, &shard, RELAXED, 0..5).await;
+            w.faults(|f| match seed % 2 {
+                0 => f.flushes_late = SLOW,
+                _ => (f.eio_ppm, f.eio_ops, f.drops_cache) = (1_000_000, vec![DiskOp::Flush], true),
+            });
+            shard.update(key(RELAXED), flushing_every(1));
+            w.sleep(SECOND / 2).await;
+            // The failover succeeds, but the checkpoint that must follow it does so only later.
+            w.faults(|f| *f = Faults { eio_writes_of: Some("checkpoint-0"), ..Faults::default() });
+            let healing = w.clone();
+            w.spawn(async move {
+                healing.sleep(SLOW).await;
+                healing.faults(|f| f.eio_writes_of = None);
+            });
+            storage::insist(&w, &shard, key(RELAXED), &batch(5, 100)).await;
+            assert_eq!(
+                (shard.stats().journals_failed, shard.stats().checkpoints_failed.min(1)),
+                (seed % 2, seed % 2)
+            );
+        });
+        world.crash();
+        assert_eq!(recovered(&world, RELAXED), 6, "seed {seed}");
+    }
+}
+
+#[test]
+fn relaxed_batches_after_a_truncation_survive_a_kill() {
+    for seed in 0..SEEDS {
+        let world = World::new(seed);
+        world.run(async |w| {
+            let shard = open(&w).await;
+            send(&w, &shard, RELAXED, 0..5).await;
+            let truncating = shard.clone();
+            w.spawn(async move {
+                truncating.truncate(key(RELAXED), Offset(2), LeaderEpoch(1)).await.expect("truncated")
+            });
+            w.sleep(Duration::from_nanos(1)).await;
+            send(&w, &shard, RELAXED, 2..3).await;
+        });
+        world.kill();
+        assert_eq!(recovered(&world, RELAXED), 3, "seed {seed}");
+    }
+}
+
+#[test]
+fn the_relaxed_lane_has_files_only_from_its_first_use_until_a_clean_shutdown() {
+    let world = World::new(1);
+    for fill in 0..2 {
+        world.run(async move |w| {
+            let shard = open(&w).await;
+            send(&w, &shard, DURABLE, 0..1).await;
+            assert_eq!(lane_files(&w), 0);
+            send(&w, &shard, RELAXED, fill..fill + 1).await;
+            assert_eq!(lane_files(&w), 2);
+        });
+        world.kill();
+        world.run(async |w| open(&w).await.close(w.now()).await.expect("closed"));
+        world.crash();
+    }
+    assert_eq!((lane_files(&world), recovered(&world, RELAXED)), (0, 2));
+}
+
+#[test]
+fn a_power_loss_at_any_step_of_a_shutdown_keeps_flushed_relaxed_batches() {
+    for step in 1.. {
+        let world = World::new(step);
+        let shard = world.run(async |w| {
+            let shard = open(&w).await;
+            shard.update(key(RELAXED), flushing_every(70));
+            send(&w, &shard, RELAXED, 0..70).await;
+            shard
+        });
+        let (cut, now) = (world.persist_steps() + step, world.now());
+        world.cut_at(Some(CrashPoint { step: cut, side: StepSide::Before }));
+        world.spawn(async move { shard.close(now).await.expect("closed") });
+        world.pass(SLOW);
+        let completed = world.persist_steps() + 1 < cut;
+        world.cut_at(None);
+        world.crash();
+        world.run(async |w| send(&w, &open(&w).await, RELAXED, 70..71).await);
+        world.kill();
+        assert_eq!(recovered(&world, RELAXED), 71, "step {step}");
+        if completed {
+            return assert!(step > 10, "the shutdown took only {step} steps");
+        }
+    }
+}

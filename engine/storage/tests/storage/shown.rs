@@ -1,0 +1,74 @@
+//! What readers were shown of a partition with replicas, and what they are shown after a start of its leader.
+
+use std::time::Duration;
+
+use base::{LeaderEpoch, Offset};
+use metadata::config::TopicSettings;
+use sim_machine::World;
+use sim_machine::script::{batch, hosted, journals, key, open, produce};
+use storage::partition::Role;
+
+const POOL: usize = 8 << 20;
+
+/// So many batches end up in the journal alone, or behind several checkpoints.
+const BATCHES: [i64; 2] = [3, 900];
+
+/// How a machine ends.
+type End = fn(&World);
+
+/// A leader whose followers have all but the last batch ends in this way, and leads again.
+fn lead_again(world: &World, batches: i64, end: End, is_clean: bool) {
+    world.run(|w| async move {
+        let hosted = hosted(1, &TopicSettings::default());
+        let (shard, _) = open(&w, POOL, &hosted, journals(1 << 20)).await;
+        w.run_clock(&shard, Duration::from_millis(50));
+        shard.replica_log().set_role(key(0), Role::Leader, LeaderEpoch(0));
+        for number in 0..batches {
+            assert_eq!(produce(&w, &shard, key(0), &batch(1, 5_000)).await, Offset(number));
+        }
+        shard.replica_log().raise_high_watermark(key(0), Offset(batches - 1));
+        if is_clean {
+            shard.close(w.now()).await.expect("closed");
+        } else {
+            w.sleep(Duration::from_secs(2)).await;
+        }
+    });
+    end(world);
+}
+
+#[test]
+fn a_leader_shows_after_a_start_what_it_has_shown_before() {
+    let ends = [(World::kill as End, false), (World::crash, false), (World::kill, true)];
+    for (seed, (end, is_clean)) in ends.into_iter().enumerate() {
+        for batches in BATCHES {
+            let world = World::new(seed as u64);
+            lead_again(&world, batches, end, is_clean);
+            // The second start finds what the first one has written down.
+            for epoch in 1..3 {
+                world.run(|w| async move {
+                    let hosted = hosted(1, &TopicSettings::default());
+                    let (shard, _) = open(&w, POOL, &hosted, journals(1 << 20)).await;
+                    let shown = || shard.bounds(key(0)).expect("hosted").high_watermark;
+                    shard.replica_log().reset_high_watermark(key(0));
+                    assert_eq!(shown(), Offset(0));
+                    shard.replica_log().set_role(key(0), Role::Leader, LeaderEpoch(epoch));
+                    assert_eq!(shown(), Offset(batches - 1), "start {epoch} behind {seed}");
+                });
+                world.kill();
+            }
+        }
+    }
+}
+
+#[test]
+fn nothing_that_was_shown_before_an_unclean_election_counts_behind_it() {
+    let world = World::new(1);
+    lead_again(&world, 3, World::kill, false);
+    world.run(|w| async move {
+        let (shard, _) = open(&w, POOL, &hosted(1, &TopicSettings::default()), journals(1 << 20)).await;
+        shard.replica_log().reset_high_watermark(key(0));
+        shard.replica_log().discard_stored_high_watermark(key(0), LeaderEpoch(1));
+        shard.replica_log().set_role(key(0), Role::Leader, LeaderEpoch(2));
+        assert_eq!(shard.bounds(key(0)).expect("hosted").high_watermark, Offset(0));
+    });
+}
