@@ -4,14 +4,14 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base::record::{BatchHeader, crc_matches};
 use rustix::process::Signal;
 use wire::ErrorCode;
 
 use crate::crash_points::steps::{Phase, cases};
-use crate::harness::until_within;
+use crate::harness::{samples, until_within};
 use crate::lane::{Lane as Producer, Log, Shape};
 use crate::process::{PATIENCE, Process, serve};
 use crate::rig::{Fault, Rig};
@@ -49,6 +49,68 @@ fn crash_at(data: &Path, step: &str) {
 
 fn backlog_bytes(broker: &Process) -> u64 {
     broker.metric("ringlog_backlog_bytes")
+}
+
+fn durable_commits(broker: &Process) -> u64 {
+    let page = broker.page("/metrics");
+    (samples(&page, "ringlog_commits_total")[0] - samples(&page, "ringlog_relaxed_commits_total")[0]) as u64
+}
+
+fn holds_within(limit: Duration, holds: impl Fn() -> bool) -> bool {
+    let deadline = Instant::now() + limit;
+    while !holds() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    true
+}
+
+/// The storage metrics and the end of the log, for failure messages.
+fn storage_state(broker: &Process) -> String {
+    const SUBJECTS: [&str; 7] =
+        ["backlog", "checkpoint", "commit", "journal", "offline", "unwritten", "waits"];
+    let (page, log) = (broker.text("/metrics"), broker.said());
+    let is_relevant = |line: &&str| {
+        let name = line.split('{').next().unwrap_or_default();
+        name.starts_with("ringlog_") && SUBJECTS.iter().any(|subject| name.contains(subject))
+    };
+    let log_end = log.lines().skip(log.lines().count().saturating_sub(20));
+    page.lines().filter(is_relevant).chain(log_end).collect::<Vec<_>>().join("\n")
+}
+
+#[track_caller]
+fn wait_for(broker: &Process, what: &str, holds: impl Fn() -> bool) {
+    let limit = 2 * PATIENCE;
+    assert!(holds_within(limit, holds), "not within {limit:?}: {what}\n{}", storage_state(broker));
+}
+
+/// Fails the disk's writes until a journal write has failed while there is a backlog. The disk works again on return.
+///
+/// The small journal is often full. If writes fail then, the checkpoint or the new journal file fails first, and the
+/// core goes offline without another journal write. Such an attempt is repeated once commits have resumed.
+fn fail_journal(rig: &Rig, broker: &Process) {
+    const ATTEMPTS: usize = 10;
+    // Well below the producers' read timeout, which would end the load.
+    const OUTAGE_MAX: Duration = Duration::from_secs(3);
+    let failures = || broker.metric("ringlog_journals_failed");
+    for _ in 0..ATTEMPTS {
+        wait_for(broker, "there is a backlog", || backlog_bytes(broker) >= BACKLOG_BYTES);
+        // Just after a commit, the next frame is most likely in flight.
+        let (commits, earlier_failures) = (durable_commits(broker), failures());
+        wait_for(broker, "a durable frame is committed", || durable_commits(broker) > commits);
+        rig.fail_writes(true);
+        let has_failed = holds_within(OUTAGE_MAX, || failures() > earlier_failures);
+        if !has_failed {
+            eprintln!("no journal write was attempted during the outage:\n{}", storage_state(broker));
+        }
+        rig.fail_writes(false);
+        if has_failed {
+            return;
+        }
+    }
+    panic!("the journal did not fail in {ATTEMPTS} disk outages");
 }
 
 /// One producer for each durable partition, and last the producer of the relaxed topic.
@@ -179,13 +241,11 @@ fn kills_during_the_backfill_and_a_power_cut_after_it_lose_nothing() {
 fn the_backlog_outlives_a_failed_journal() {
     let rig = Rig::slow(Fault::Errors, WRITE_DELAY_MS);
     let mut producers = build_backlog(start(&rig.data(), &[]), |broker| {
-        rig.fail_writes(true);
-        until_within(PATIENCE, "the journal fails", || broker.metric("ringlog_journals_failed") > 0);
-        rig.fail_writes(false);
+        fail_journal(&rig, &broker);
         let checkpoints = || broker.metric("ringlog_checkpoints_total");
         let before = checkpoints();
-        until_within(2 * PATIENCE, "checkpoints succeed again", || checkpoints() >= before + 2);
-        until_within(2 * PATIENCE, "the kill will leave a backlog", || backlog_bytes(&broker) > 0);
+        wait_for(&broker, "checkpoints succeed again", || checkpoints() >= before + 2);
+        wait_for(&broker, "the kill will leave a backlog", || backlog_bytes(&broker) > 0);
         broker.kill();
     });
     assert_nothing_lost(&start(&rig.data(), &[]), &mut producers);
