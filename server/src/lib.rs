@@ -26,11 +26,18 @@ pub mod tls;
 /// The version of this build.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The commit of this build, or `development` for a development build.
-pub const COMMIT: &str = env!("RINGLOG_COMMIT");
+static COMMIT: std::sync::OnceLock<&str> = std::sync::OnceLock::new();
 
-/// The version and the commit, for display.
-pub const BUILD: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("RINGLOG_COMMIT"), ")");
+/// Sets the commit that this process's brokers report. The binary passes it at startup, because embedding it here would
+/// rebuild this crate after every commit. Only the first call has an effect.
+pub fn set_commit(commit: &'static str) {
+    COMMIT.get_or_init(|| commit);
+}
+
+/// The commit given to [`set_commit`], or `development`.
+fn commit() -> &'static str {
+    COMMIT.get().copied().unwrap_or("development")
+}
 
 pub use config::{Config, ConfigSources, InvalidConfig};
 pub use start::{

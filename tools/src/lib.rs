@@ -12,3 +12,9 @@
 pub mod cli;
 pub mod log;
 mod printable;
+
+/// The commit of this build, or `development` for a development build.
+const COMMIT: &str = env!("BUILD_COMMIT");
+
+/// The version and the commit, for display.
+pub const BUILD: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("BUILD_COMMIT"), ")");

@@ -31,7 +31,7 @@ pub(super) fn render(out: &mut String) {
         "# HELP ringlog_build_info Always 1. The labels identify the build.\n# TYPE ringlog_build_info gauge\n\
          ringlog_build_info{{version=\"{}\",commit=\"{}\"}} 1",
         crate::VERSION,
-        crate::COMMIT
+        crate::commit()
     );
     let mut family = |name: &str, kind: &str, doc: &str, value: f64| {
         let _ = writeln!(out, "# HELP {name} {doc}\n# TYPE {name} {kind}\n{name}{{}} {value}");

@@ -124,7 +124,8 @@ impl Default for Config {
 const PREFIX: &str = "RINGLOG_";
 
 /// Variables that begin with our prefix and belong to the tool, not to the broker.
-const NOT_OURS: &[&str] = &["RINGLOG_LOG", "RINGLOG_BROKERS", "RINGLOG_PROFILE", "RINGLOG_COMMAND_CONFIG"];
+const NOT_OURS: &[&str] =
+    &["RINGLOG_LOG", "RINGLOG_BROKERS", "RINGLOG_PROFILE", "RINGLOG_COMMAND_CONFIG", "RINGLOG_COMMIT"];
 
 /// What a broker of Kafka listens on unless its file or its container's environment says otherwise.
 const KAFKA_LISTENERS: &str = "PLAINTEXT://:9092";

@@ -107,7 +107,7 @@ Exit codes:
 
 /// A Kafka-compatible broker that is durable by default, with a load generator and admin tools.
 #[derive(Parser, Clone, Debug)]
-#[command(name = "ringlog", version = server::BUILD, after_help = EXAMPLES, max_term_width = 110)]
+#[command(name = "ringlog", version = crate::BUILD, after_help = EXAMPLES, max_term_width = 110)]
 pub struct Cli {
     /// Format of the log on standard error; set the level with RINGLOG_LOG, such as RINGLOG_LOG=warn [default: pretty
     /// on a terminal, otherwise json]
@@ -227,7 +227,8 @@ pub fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let cli = Cli::parse();
-    perf::report::identity::set_build(server::BUILD);
+    server::set_commit(crate::COMMIT);
+    perf::report::identity::set_build(crate::BUILD);
     let password_flags =
         if matches!(cli.command, Some(Command::User(_))) { user::PASSWORD_FLAGS } else { &[] };
     if let Err(error) = secrets::leave_process_list(password_flags) {
@@ -285,7 +286,7 @@ fn run(command: Option<Command>) -> anyhow::Result<ExitCode> {
         Some(Command::Completions(args)) => reference::completions(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Man(args)) => reference::man(&args).map(|()| ExitCode::SUCCESS),
         Some(Command::Version) => {
-            println!("ringlog {}", server::BUILD);
+            println!("ringlog {}", crate::BUILD);
             Ok(ExitCode::SUCCESS)
         }
     }

@@ -25,7 +25,7 @@ fn a_remote_broker_is_described_and_a_closed_admin_port_is_only_a_note() {
     let (topic, described) = (&full["remote"]["topic"], &full["remote"]["brokers"][0]);
     assert_eq!([&topic["replication_factor"], &topic["min_insync_replicas"]], [1, 1], "{}", full["remote"]);
     assert_eq!(full["durability"]["mode"], "flushed");
-    assert_eq!(full["broker"]["name"], format!("ringlog {}", server::BUILD));
+    assert_eq!(full["broker"]["name"], format!("ringlog {}", tools::BUILD));
     assert_eq!(described["machine"]["hardware_id"], full["machine"]["hardware_id"]);
     assert_eq!(described["machine"]["kernel_command_line"], "");
     assert!(described["io_backend"].is_string(), "{described}");

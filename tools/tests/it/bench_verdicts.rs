@@ -69,7 +69,7 @@ fn an_unchecked_run_is_not_green_and_names_its_builds() {
         assert!(page.contains(label) && String::from_utf8_lossy(&output.stdout).contains(label), "{label}");
     }
     assert!(!page.contains("badge good") && !page.contains("why good"));
-    let build = server::BUILD;
+    let build = tools::BUILD;
     assert!(page.contains(&format!("ringlog {build} at ")) && page.contains(&format!("generator {build}")));
 }
 

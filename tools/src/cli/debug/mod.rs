@@ -90,7 +90,7 @@ pub fn run(args: &DebugArgs) -> anyhow::Result<()> {
         options.config.as_deref().map(|file| Ok(redactor.file_settings(sources::config_file(file)?)));
 
     let mut bundle = Bundle::create(&path, now, &redactor)?;
-    bundle.add("version.txt", Ok(format!("ringlog {}\n", server::BUILD)))?;
+    bundle.add("version.txt", Ok(format!("ringlog {}\n", crate::BUILD)))?;
     bundle.add("host/environment.txt", Ok(environment))?;
     if let Some(config) = config {
         bundle.add("host/config.txt", config)?;
