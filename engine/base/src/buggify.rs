@@ -3,11 +3,11 @@
 //! What hardly ever happens is hardly ever tested: a checkpoint right behind another, a journal file left
 //! half empty, a page that is not in the cache. At each [`Site`] the engine may go the rare way at any time
 //! and everything that it promises still holds. With the feature `buggify` the simulator says when, from its
-//! seed ([`decide`]): no chance is drawn here. Without it [`buggify`] is the constant `false`, and a site
-//! compiles to nothing. The idea, and the word, are FoundationDB's.
+//! seed ([`decide`]): no chance is drawn here. Without the feature, and in every build without debug assertions,
+//! [`buggify`] is the constant `false`, and a site compiles to nothing. The idea, and the word, are FoundationDB's.
 
 /// Whether this build has such sites. Nobody decides at them but the simulator.
-pub const HAS_SITES: bool = cfg!(feature = "buggify");
+pub const HAS_SITES: bool = cfg!(all(feature = "buggify", debug_assertions));
 
 macro_rules! sites {
     ($($(#[$doc:meta])* $name:ident,)*) => {
@@ -88,30 +88,30 @@ sites! {
 }
 
 /// Says whether the engine goes the rare way at a site, each time that it comes there.
-#[cfg(feature = "buggify")]
+#[cfg(all(feature = "buggify", debug_assertions))]
 pub type BuggifyHook = Box<dyn FnMut(Site) -> bool>;
 
-#[cfg(feature = "buggify")]
+#[cfg(all(feature = "buggify", debug_assertions))]
 thread_local! {
     static DECIDE: std::cell::RefCell<Option<BuggifyHook>> = const { std::cell::RefCell::new(None) };
 }
 
 /// Has somebody decide for this thread's engine, or nobody: then it never goes the rare way. Gives who did
 /// before.
-#[cfg(feature = "buggify")]
+#[cfg(all(feature = "buggify", debug_assertions))]
 pub fn decide(by: Option<BuggifyHook>) -> Option<BuggifyHook> {
     DECIDE.replace(by)
 }
 
 /// Whether to go the rare way here and now.
-#[cfg(feature = "buggify")]
+#[cfg(all(feature = "buggify", debug_assertions))]
 #[must_use]
 pub fn buggify(site: Site) -> bool {
     DECIDE.with_borrow_mut(|decide| decide.as_mut().is_some_and(|decide| decide(site)))
 }
 
 /// Whether to go the rare way here and now: never.
-#[cfg(not(feature = "buggify"))]
+#[cfg(not(all(feature = "buggify", debug_assertions)))]
 #[must_use]
 #[inline(always)]
 pub const fn buggify(_: Site) -> bool {

@@ -20,7 +20,7 @@ mod token;
 mod tombstones;
 mod txn_verification;
 
-#[cfg(feature = "buggify")]
+#[cfg(all(feature = "buggify", debug_assertions))]
 pub use buggify::{BuggifyHook, decide};
 pub use buggify::{HAS_SITES, Site, buggify};
 pub use clock::{ClockEvent, ClockGuard, ClockReport, JUMP_MS, PersistedTime, STEADY};

@@ -18,7 +18,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use base::Bug;
+use base::{Bug, HAS_SITES};
 use clap::{Parser, ValueEnum};
 use sim::run::cluster::features::{Feature, FeatureOverrides};
 use sim::run::keep::ActSelection;
@@ -243,6 +243,12 @@ impl Args {
 
 fn main() -> ExitCode {
     let args = Args::parse();
+    if !HAS_SITES {
+        eprintln!(
+            "warning: this build has no buggify sites, so it forces no rare code paths and runs seeds differently; \
+             build with `--profile sim` and the default features"
+        );
+    }
     if args.trace || args.keep.is_some() {
         return one(&args);
     }
@@ -362,6 +368,10 @@ fn many(args: &Args) -> ExitCode {
     if runs < SEARCH_SEEDS_MIN || kind.aim.is_some() || !kind.overrides.off.is_empty() {
         println!("coverage minimums apply only to searches of {SEARCH_SEEDS_MIN} or more unrestricted seeds");
         return ExitCode::SUCCESS;
+    }
+    if !HAS_SITES {
+        println!("FAILED: coverage cannot be checked without buggify sites; build with `--profile sim`");
+        return ExitCode::FAILURE;
     }
     let missing = |story: &Story| match *kind {
         Kind { quorum: true, .. } => story.missing_by_quorum(runs),

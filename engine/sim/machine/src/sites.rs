@@ -69,7 +69,10 @@ impl fmt::Display for SiteCounts {
 #[derive(Clone, Debug)]
 pub struct Sites {
     /// Each site's random stream and rate, by its number.
-    #[cfg_attr(not(feature = "buggify"), expect(dead_code, reason = "a build without sites never reads it"))]
+    #[cfg_attr(
+        not(all(feature = "buggify", debug_assertions)),
+        expect(dead_code, reason = "a build without sites never reads it")
+    )]
     rates: Vec<(Random, u32)>,
 }
 
@@ -98,7 +101,7 @@ impl Sites {
 /// Nobody decides any more when it goes, also where an assertion ended the world.
 struct BuggifyGuard;
 
-#[cfg(feature = "buggify")]
+#[cfg(all(feature = "buggify", debug_assertions))]
 impl BuggifyGuard {
     fn begin(mut sites: Sites, fired: Rc<RefCell<SiteCounts>>) -> BuggifyGuard {
         base::decide(Some(Box::new(move |site| {
@@ -112,14 +115,14 @@ impl BuggifyGuard {
     }
 }
 
-#[cfg(feature = "buggify")]
+#[cfg(all(feature = "buggify", debug_assertions))]
 impl Drop for BuggifyGuard {
     fn drop(&mut self) {
         base::decide(None);
     }
 }
 
-#[cfg(not(feature = "buggify"))]
+#[cfg(not(all(feature = "buggify", debug_assertions)))]
 impl BuggifyGuard {
     fn begin(_: Sites, _: Rc<RefCell<SiteCounts>>) -> BuggifyGuard {
         BuggifyGuard

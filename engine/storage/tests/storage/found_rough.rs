@@ -336,6 +336,7 @@ fn retention_leaves_the_files_of_a_swap_that_was_stopped_half_way() {
 /// A read that could not ask the index began at its segment's start and ran into damage far below the offset, which
 /// lay where nobody reads any more. The closer look asked the index, began behind the damage and found none: what
 /// the reader wanted is intact, and it was refused.
+#[cfg(debug_assertions)]
 #[test]
 fn a_reader_without_the_index_comes_past_damage_that_lies_below() {
     let world = World::new(437);
