@@ -13,9 +13,7 @@
 //! | `cluster_scale` | the load on one broker in a cluster of 1,000,000 partitions |
 //! | `mailbox` | the cost of a cross-core message |
 //! | `dma_append` | write and flush on io_uring, compared with `pwrite` and `fdatasync` |
-//! | `relay` | the minimum latency that two replicas on one CPU add to a relaxed record, without any broker logic |
 //! | `timers` | timer delay on a loaded core, compared with the OS's timers, and where the time went |
-//! | `read_cache` | the cost to producers of caching reads in the page cache or in a growing pool |
 //! | `allocations` | the broker's heap allocations per produce and per fetch |
 //! | `produce_instructions` | instructions per produce, by function (requires valgrind) |
 //!
