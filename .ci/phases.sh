@@ -1,39 +1,87 @@
-# Sourced by `run` and `long`: phases that say how long they took, and are counted.
+# shellcheck shell=bash
+# Sourced by `run` and `long`: timed phases, and lanes that run phases concurrently.
+# The calling script's arguments choose phases by name. It lists the phases that those depend on in `prerequisites`.
 exec </dev/null
 began=$SECONDS
-told=$(mktemp -d)
-touch "$told/passed" "$told/failed" "$told/beside"
-# Whatever ends this ends what runs beside it.
-trap 'for lane in $(jobs -p); do kill -- "-$lane" 2>/dev/null; done; rm -rf "$told"' EXIT
+chosen=("$@")
+prerequisites=()
+declare -A lane_pids=()
+current_lane=main
+results=$(mktemp -d)
+touch "$results/passed" "$results/failed" "$results/times"
 
-# phase NAME COMMAND…
-phase() {
-    local name=$1 start=$SECONDS code=0
-    shift
-    wanted "$name" || return 0
-    echo "=== $name"
-    "$@" || code=$?
-    if ((code == 0)); then
-        echo "=== $name passed in $((SECONDS - start)) s" | tee -a "$told/passed"
-    else
-        echo "=== $name FAILED with $code in $((SECONDS - start)) s" | tee -a "$told/failed"
-    fi
+clean_up() {
+    local pid
+    for pid in "${lane_pids[@]}"; do
+        kill -- "-$pid" 2>/dev/null
+    done
+    rm -rf "$results"
 }
-wanted() { true; }
+trap clean_up EXIT
 
-# beside FUNCTION: its phases get the CPU time that others leave while they wait for brokers and disks, and no more. For what
-# only computes: whatever has a time-out would miss it.
-beside() {
+is_wanted() {
+    local name
+    ((${#chosen[@]})) || return 0
+    for name in "${prerequisites[@]}" "${chosen[@]}"; do
+        [[ $name == "$1" ]] && return 0
+    done
+    return 1
+}
+
+# Runs a command in a subshell, and writes the CPU seconds of the processes that were waited for to a file.
+# Usage: count_cpu FILE COMMAND…
+count_cpu() (
+    code=0
+    "${@:2}" || code=$?
+    read -ra stat <"/proc/$BASHPID/stat"
+    echo $(((stat[15] + stat[16]) / $(getconf CLK_TCK))) >"$1"
+    exit "$code"
+)
+
+# Usage: phase NAME COMMAND…
+phase() {
+    local name=$1 start=$SECONDS code=0 cpu=$results/$current_lane.cpu result=passed
+    shift
+    is_wanted "$name" || return 0
+    echo "=== $name"
+    echo - >"$cpu"
+    count_cpu "$cpu" "$@" || code=$?
+    local seconds=$((SECONDS - start))
+    if ((code == 0)); then
+        echo "=== $name passed in $seconds s" | tee -a "$results/passed"
+    else
+        result=FAILED
+        echo "=== $name FAILED with $code in $seconds s" | tee -a "$results/failed"
+    fi
+    table_row $((start - began)) "$seconds" "$(<"$cpu")" "$result" "$current_lane" "$name" >>"$results/times"
+}
+
+table_row() { printf '%6s %7s %6s  %-6s  %-12s  %s\n' "$@"; }
+
+# Runs the phases of a function in the background, in a process group of its own. `wait_for_lane` prints their output.
+# Usage: start_lane FUNCTION [idle]
+# An idle lane gets only the CPU time that all other processes leave, so its phases must not have timeouts.
+start_lane() {
     set -m
-    { chrt --idle --pid 0 "$BASHPID"; "$1"; } >"$told/beside" 2>&1 &
-    lane=$!
+    (
+        current_lane=$1
+        [[ ${2:-} != idle ]] || chrt --idle --pid 0 "$BASHPID" || exit
+        "$1" && touch "$results/$1.finished"
+    ) >"$results/$1.output" 2>&1 &
+    lane_pids[$1]=$!
     set +m
 }
 
-# Waits for that, and prints what it has said. Phases that it never came to must not read as passed.
-together() {
-    wait "$lane" || echo "=== what ran beside FAILED: it ended with $?" >>"$told/failed"
-    cat "$told/beside"
+# A lane that ends early fails, because its remaining phases did not run.
+wait_for_lane() {
+    local code=0
+    wait "${lane_pids[$1]}" || code=$?
+    cat "$results/$1.output"
+    if [[ ! -e $results/$1.finished ]]; then
+        kill -- "-${lane_pids[$1]}" 2>/dev/null
+        echo "=== lane $1 FAILED: it ended early with $code" | tee -a "$results/failed"
+    fi
+    unset "lane_pids[$1]"
 }
 
 # Installs the Debian packages that are named, if any are.
@@ -45,11 +93,22 @@ install_packages() {
     "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$@"
 }
 
+# Waits for all lanes, prints the times and the failures, and fails if there are any.
 verdict() {
-    cat "$told/failed"
+    local name
+    for name in "${!lane_pids[@]}"; do
+        wait_for_lane "$name"
+    done
+    for name in "${chosen[@]}"; do
+        grep -qF -e "=== $name passed" -e "=== $name FAILED" "$results/passed" "$results/failed" ||
+            echo "=== $name FAILED: no phase of this name ran" >>"$results/failed"
+    done
+    table_row start seconds CPU result lane phase
+    sort -sn "$results/times"
+    cat "$results/failed"
     echo "all phases took $((SECONDS - began)) s"
-    echo "$(wc -l <"$told/passed") passed, $(wc -l <"$told/failed") failed"
-    [[ ! -s $told/failed ]]
+    echo "$(wc -l <"$results/passed") passed, $(wc -l <"$results/failed") failed"
+    [[ ! -s $results/failed ]]
 }
 
 # Without this, tests of io_uring features pass on a host without it by testing only the fallback.
