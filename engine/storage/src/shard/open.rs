@@ -60,9 +60,10 @@ impl<D: Disk> Shard<D> {
             }
             self.inner.journal.adopt(&entry);
         }
-        if !self.inner.journal.has_free(Lane::Durable) {
+        if !self.inner.journal.files.has_free(Lane::Durable) {
             self.inner
                 .journal
+                .files
                 .prepare_journal(Lane::Durable, self.inner.env.settings().journal_bytes_first)
                 .await?;
         }
@@ -74,8 +75,8 @@ impl<D: Disk> Shard<D> {
     pub fn tick(&self, now: Now) {
         self.inner.clock.set_now(now);
         self.inner.clock.watch_clock(now);
-        self.inner.journal.flush_relaxed_if_due(now);
-        self.inner.journal.persist_high_watermarks(now);
+        self.inner.journal.flusher.flush_relaxed_if_due(now);
+        self.inner.journal.high_watermarks.persist_high_watermarks(now);
         self.inner.recycler.expire_reuse_candidates(now.mono);
         self.inner.writer.retry_offline();
         self.inner.segment_reader.free_memory_for_read(&self.inner.env.disk);

@@ -37,8 +37,10 @@ impl<D: Disk> Shard<D> {
     /// Spawn it once.
     pub async fn run_writer(&self) {
         let workers = self.inner.writer.run_segment_workers();
-        let checkpoints =
-            join(self.inner.checkpointer.run_checkpoints(), self.inner.journal.run_journal_preallocator());
+        let checkpoints = join(
+            self.inner.checkpointer.run_checkpoints(),
+            self.inner.journal.capacity.run_journal_preallocator(),
+        );
         let maintenance = join(self.inner.scrubber.run_scrub(), self.inner.recycler.run_deletions());
         let backfill = join(
             self.inner.backfiller.run_accounting(),

@@ -24,6 +24,8 @@ pub(in crate::shard) struct Signals {
     pub(in crate::shard) commit_wakeup: Signal,
     /// Notified when a commit worker clears `placing`.
     pub(in crate::shard) placed: Signal,
+    /// Wakes the task that flushes the relaxed lane.
+    pub(in crate::shard) flush_wakeup: Signal,
     /// Wakes the segment writer, the checkpointer and the task that preallocates journal files.
     pub(in crate::shard) writer_wakeup: Signal,
     /// Notified when buffer memory is freed or the open frame is sealed, so that blocked appends can retry.

@@ -25,18 +25,21 @@ impl<D: Disk> Shard<D> {
         let (journal, mut unsaved) = (&self.inner.journal, Vec::new());
         for turn in 0_usize.. {
             runtime.beat(CHECK_INTERVAL).await;
-            let (mut sample, backlog) = (journal.ring_files(), journal.backlog_files());
+            let (mut sample, backlog) = (journal.files.ring_files(), journal.files.backlog_files());
             let mut groups = backlog.chunks(BACKLOG_FILES_PER_CHECK);
             sample.extend(groups.nth(turn % groups.len().max(1)).unwrap_or_default());
-            let mut lost = journal.lost_files(sample).await;
+            let mut lost = journal.files.lost_files(sample).await;
             if !lost.is_empty() {
                 runtime.sleep(CONFIRM_DELAY).await;
-                lost = journal.lost_files([journal.ring_files(), journal.backlog_files()].concat()).await;
+                lost = journal
+                    .files
+                    .lost_files([journal.files.ring_files(), journal.files.backlog_files()].concat())
+                    .await;
             }
             if self.inner.health.is_stopping() {
                 return;
             }
-            unsaved.extend(lost.into_iter().filter(|file| journal.abandon(*file)));
+            unsaved.extend(lost.into_iter().filter(|file| journal.files.abandon(*file)));
             if !unsaved.is_empty() {
                 match Box::pin(self.save_records(&unsaved)).await {
                     Ok(true) => unsaved.clear(),
@@ -53,7 +56,7 @@ impl<D: Disk> Shard<D> {
     async fn save_records(&self, lost: &[JournalFile]) -> DiskResult<bool> {
         let inner = &self.inner;
         for lane in Lane::ALL {
-            if !inner.journal.until_acknowledged(lane, inner.journal.sequence(lane) - 1).await {
+            if !inner.journal.until_acknowledged(lane, inner.journal.progress[lane].sequence() - 1).await {
                 return Ok(false);
             }
         }
@@ -63,8 +66,8 @@ impl<D: Disk> Shard<D> {
         }
         let has_readable_backlog = |file: &JournalFile| {
             file.lane() == Lane::Durable
-                && inner.journal.retained_bytes(file.number).is_some()
-                && inner.journal.open_handle(file.number).is_some()
+                && inner.journal.files.retained_bytes(file.number).is_some()
+                && inner.journal.files.open_handle(file.number).is_some()
         };
         if lost.iter().any(has_readable_backlog) {
             let slots = inner.table.borrow().slots().len() as u32;

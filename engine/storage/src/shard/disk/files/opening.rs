@@ -111,7 +111,8 @@ impl<D: Disk> SegmentFiles<D> {
             let files = state.handles.take_unflushed();
             state.flushing_files = files.iter().map(|(key, _)| *key).collect();
             let dirs = std::mem::take(&mut state.unsynced_dirs);
-            let is_cheaper = self.journal.prefers_individual_flushes(files.len() + dirs.partitions.len());
+            let is_cheaper =
+                self.journal.flusher.prefers_individual_flushes(files.len() + dirs.partitions.len());
             let one_by_one = !dirs.needs_full_sync && (is_cheaper || buggify(Site::FlushEach));
             (files, dirs, one_by_one)
         };

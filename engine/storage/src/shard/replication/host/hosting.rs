@@ -39,7 +39,7 @@ impl<D: Disk> PartitionHost<D> {
             partition.update_settings(settings);
             if becomes_durable {
                 drop(table);
-                self.journal.request_flush();
+                self.journal.flusher.request_flush();
             }
         }
     }

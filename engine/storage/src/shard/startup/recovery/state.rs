@@ -163,7 +163,7 @@ impl<D: Disk> Recovery<D> {
                 partitions,
             };
             let shard = Shard::assemble(disk.clone(), state, now);
-            shard.inner.journal.restore_inventory(inventories.remove(&core).unwrap_or_default().journals);
+            shard.inner.journal.inventory.restore(inventories.remove(&core).unwrap_or_default().journals);
             (core, shard)
         });
         let mut recovery = Recovery {

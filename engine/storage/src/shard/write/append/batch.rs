@@ -15,7 +15,7 @@ use crate::partition::hosted::QuiesceState;
 use crate::shard::context::table::state::Partitions;
 use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::read::segment_reader::read_budget::READ_HEADROOM_SHARE;
-use crate::shard::write::journal::state::FRAME_BYTES_TARGET;
+use crate::shard::write::journal::open_frame::FRAME_BYTES_TARGET;
 use crate::shard::write::journal::ticket::Ticket;
 
 /// The most buffer space that a frame needs for an extent's entry header and its unaligned head and tail.
@@ -241,7 +241,8 @@ impl<D: Disk> Appender<D> {
             (is_large(batch, disk), reserved_pool_bytes(disk), required_pool_bytes(batch, disk));
         let partition = table.partition(slot).expect("by_key contains only hosted partitions");
         let header = BatchHeader::peek(batch).expect("a validated batch has a header");
-        let lane = self.journal.enter_lane(partition, header, now.mono).ok_or(AppendError::Backpressure)?;
+        let lane =
+            self.journal.flusher.enter_lane(partition, header, now.mono).ok_or(AppendError::Backpressure)?;
         // A large batch may join a non-empty frame. Otherwise a steady stream of small batches would starve it.
         let frame_bytes = if large { FRAME_BYTES_MAX } else { FRAME_BYTES_TARGET };
         let force_new_frame = !self.journal.frame(lane).is_empty() && buggify(Site::FrameAlone);
@@ -253,7 +254,7 @@ impl<D: Disk> Appender<D> {
         }
         let too_many_transactions =
             matches!(origin, AppendOrigin::Local(..)) && table.exceeds_open_transaction_limit(slot, header);
-        let sequence = self.journal.sequence(lane);
+        let sequence = self.journal.progress[lane].sequence();
         let open_is_empty = self.journal.frame(lane).is_empty();
         let bytes_before = self.journal.frame(lane).bytes();
         let partition = table.partition(slot).expect("by_key contains only hosted partitions");
@@ -348,7 +349,7 @@ impl<D: Disk> Appender<D> {
         self.space.record_admitted(batch.len() as u64);
         if extent {
             self.env.stats().extents += 1;
-            self.journal.count_extent();
+            self.journal.capacity.count_extent();
         }
         let ticket = Ticket::new(lane, sequence);
         if large {

@@ -24,7 +24,7 @@ impl<D: Disk> Backlog<D> {
         let Some(number) = self.state.borrow().files.get(&incarnation).map(|file| file.number) else {
             return Ok(None);
         };
-        if let Some(file) = self.journal.open_handle(number) {
+        if let Some(file) = self.journal.files.open_handle(number) {
             return Ok(Some(file));
         }
         // Recovery sets a file aside if any of its frames is corrupt. The other frames remain valid.

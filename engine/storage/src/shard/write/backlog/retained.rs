@@ -56,7 +56,7 @@ impl<D: Disk> Backlog<D> {
 
     fn restore_file(&self, number: u32, incarnation: u64, bytes: u64) {
         self.state.borrow_mut().files.entry(incarnation).or_insert_with(|| {
-            self.journal.hold(number);
+            self.journal.files.hold(number);
             BacklogFile { covered_bytes: Some(bytes), reusable: false, ..BacklogFile::new(number) }
         });
     }
@@ -153,7 +153,8 @@ impl<D: Disk> Backlog<D> {
         let state = &mut *self.state.borrow_mut();
         let mut released = Vec::new();
         state.files.retain(|incarnation, file| {
-            file.covered_bytes = file.covered_bytes.or_else(|| self.journal.retained_bytes(file.number));
+            file.covered_bytes =
+                file.covered_bytes.or_else(|| self.journal.files.retained_bytes(file.number));
             file.listing_slots -= u8::from(!file.listed);
             if file.listing_slots > 0 {
                 return true;
@@ -162,7 +163,7 @@ impl<D: Disk> Backlog<D> {
             if file.reusable && file.covered_bytes.is_some() {
                 state.spare.push(file.number);
             } else {
-                self.journal.release(file.number, false);
+                self.journal.files.release(file.number, false);
             }
             false
         });
@@ -179,14 +180,14 @@ impl<D: Disk> Backlog<D> {
         let keep = if expects_reuse { SPARE_FILES_MAX } else { 0 };
         {
             let spare = &mut self.state.borrow_mut().spare;
-            while (self.journal.has_vacancy() || spare.len() > keep)
+            while (self.journal.files.has_vacancy() || spare.len() > keep)
                 && let Some(number) = spare.pop()
             {
                 // On a nearly full disk, the backfill of the next file needs this file's space.
-                self.journal.release(number, !self.is_space_tight());
+                self.journal.files.release(number, !self.is_space_tight());
             }
         }
         self.env.signals.files.notify();
-        self.journal.remove_failed_journals().await;
+        self.journal.files.remove_failed_journals().await;
     }
 }

@@ -180,7 +180,7 @@ impl<D: Disk> Backlog<D> {
         let mut state = self.state.borrow_mut();
         for ((_, place), &(source, bytes)) in write.batches.iter().zip(&write.sources) {
             let file = state.files.entry(source.incarnation).or_insert_with(|| {
-                self.journal.hold(source.file);
+                self.journal.files.hold(source.file);
                 let unsaved_map = Some(Rc::new(JournalMap::new(source.incarnation)));
                 BacklogFile { unsaved_map, ..BacklogFile::new(source.file) }
             });
@@ -201,7 +201,7 @@ impl<D: Disk> Backlog<D> {
         }
         let state = self.state.borrow();
         let retained = state.files.values().filter_map(|file| file.covered_bytes);
-        let spare = state.spare.iter().filter_map(|number| self.journal.retained_bytes(*number));
+        let spare = state.spare.iter().filter_map(|number| self.journal.files.retained_bytes(*number));
         stats.backlog_file_bytes = retained.chain(spare).sum();
         stats.backlog_bytes = self.table.borrow().iter().map(|partition| partition.deferred.bytes()).sum();
     }

@@ -47,7 +47,9 @@ impl<D: Disk> Checkpointer<D> {
                 return;
             }
             let now = self.clock.now().mono;
-            if now < not_before || !(self.journal.checkpoint_due() || self.backlog.needs_checkpoint()) {
+            if now < not_before
+                || !(self.journal.capacity.checkpoint_due() || self.backlog.needs_checkpoint())
+            {
                 wait.await;
                 continue;
             }
@@ -56,7 +58,7 @@ impl<D: Disk> Checkpointer<D> {
                 // The attempt notified this task's own signal, so wait for a tick to avoid a busy loop.
                 Ok(false) => {
                     let error = self.writer.error();
-                    error.iter().for_each(|error| self.journal.go_offline_if_draining(error));
+                    error.iter().for_each(|error| self.journal.capacity.go_offline_if_draining(error));
                     self.env.signals.ticked.wait().await;
                 }
                 Err(_) if self.health.has_lost_directory() => return,
@@ -66,7 +68,7 @@ impl<D: Disk> Checkpointer<D> {
                     tracing::error!(core = self.env.core.0, %error, "checkpoint failed; will retry");
                     let starved = {
                         self.env.stats().checkpoints_failed += 1;
-                        self.journal.is_starved()
+                        self.journal.files.is_starved()
                     };
                     if starved {
                         self.health.go_offline(OfflineCause::Checkpoint, &error);
@@ -167,12 +169,12 @@ impl<D: Disk> Checkpointer<D> {
         }
         let version = CheckpointVersion { incarnation, generation: head.generation };
         let retained = retained.iter().map(|file| (file.number, file.incarnation)).collect();
-        self.journal.list_checkpoint(version, covered, retained);
+        self.journal.inventory.list_checkpoint(version, covered, retained);
         self.backlog.finish_checkpoint().await;
-        self.journal.remove_failed_journals().await;
+        self.journal.files.remove_failed_journals().await;
         self.env.signals.files.notify();
         self.env.signals.writer_wakeup.notify();
-        self.journal.save_inventory().await;
+        self.journal.inventory.save().await;
         Ok(())
     }
 
@@ -247,13 +249,13 @@ impl<D: Disk> Checkpointer<D> {
                     return Ok(false);
                 }
                 let all_offline = || table.unwritten_partitions(next, included).all(|(_, p)| p.offline);
-                reported &= self.journal.is_starved();
-                self.writer.error().filter(|_| !reported && self.journal.is_starved() && all_offline())
+                reported &= self.journal.files.is_starved();
+                self.writer.error().filter(|_| !reported && self.journal.files.is_starved() && all_offline())
             };
             // The journal is full, cannot grow, and is pinned by unwritable segments. Go offline so that producers get
             // an error instead of waiting indefinitely.
             if let Some(error) = stuck
-                && self.journal.needed_journal_bytes().is_none()
+                && self.journal.capacity.needed_journal_bytes().is_none()
             {
                 reported = true;
                 self.health.go_offline(OfflineCause::Checkpoint, &error);

@@ -38,8 +38,10 @@ impl<D: Disk> Committer<D> {
         let relaxed = async {
             if self.journal.until_work(Lane::Relaxed).await == Ok(true) {
                 // Boxed, so that an unused lane takes no memory.
-                Box::pin(self.journal.run_with_flusher(Box::pin(self.run_commit_worker(Lane::Relaxed))))
-                    .await;
+                Box::pin(
+                    self.journal.flusher.run_with_flusher(Box::pin(self.run_commit_worker(Lane::Relaxed))),
+                )
+                .await;
             }
         };
         join(durable, relaxed).await;
@@ -107,14 +109,14 @@ impl<D: Disk> Committer<D> {
         needs_flush: bool,
     ) -> DiskResult<Option<FrameTimes>> {
         write_chunks_cached(&self.env.disk, file, location.position, &flight.chunks).await?;
-        self.journal.note_cached_write(flight.sequence, location.file, flight.bytes);
+        self.journal.flusher.note_cached_write(flight.sequence, location.file, flight.bytes);
         let written = self.env.disk.now();
         let mut times = flight.times(written, written, needs_flush);
         if needs_flush {
-            self.journal.flush_relaxed_frame(flight.sequence).await?;
+            self.journal.flusher.flush_relaxed_frame(flight.sequence).await?;
             times.durable = self.env.disk.now();
         }
-        Ok((!self.journal.has_failed(Lane::Relaxed)).then_some(times))
+        Ok((!self.journal.progress[Lane::Relaxed].has_failed()).then_some(times))
     }
 
     /// Writes and flushes a frame and its extents, and returns its timestamps once it may be acknowledged.

@@ -41,8 +41,7 @@ impl<D: Disk> Committer<D> {
     pub(super) async fn relocate_if_all_parked(&self, lane: Lane) {
         let all_parked = {
             let state = self.state.borrow();
-            state.parked[lane].len() as u64
-                == self.journal.sequence(lane) - 1 - self.journal.acknowledged(lane)
+            state.parked[lane].len() as u64 == self.journal.progress[lane].in_flight()
         };
         if all_parked && !self.health.has_lost_directory() {
             self.relocate_journal(lane).await;
@@ -57,10 +56,10 @@ impl<D: Disk> Committer<D> {
             self.health.go_offline(OfflineCause::Journal, &error);
             // Never reuse a file after a timeout: the write may still complete and overwrite newer data.
             if error.fault == DiskFault::Timeout {
-                self.journal.discard_active_file(lane);
-                self.journal.remove_failed_journals().await;
+                self.journal.files.discard_active_file(lane);
+                self.journal.files.remove_failed_journals().await;
             } else {
-                self.journal.free_active_file(lane);
+                self.journal.files.free_active_file(lane);
             }
             let retry_at = self.clock.now().mono.after(RELOCATE_RETRY_INTERVAL);
             loop {
@@ -75,10 +74,10 @@ impl<D: Disk> Committer<D> {
             }
         }
         self.journal.clear_failed(lane);
-        if !Lane::ALL.into_iter().any(|lane| self.journal.has_failed(lane)) {
+        if !Lane::ALL.into_iter().any(|lane| self.journal.progress[lane].has_failed()) {
             self.health.clear_offline_cause(OfflineCause::Journal);
         }
-        let file = self.journal.active_file(lane).map(|file| file.number);
+        let file = self.journal.files.active_file(lane).map(|file| file.number);
         tracing::warn!(core = self.env.core.0, left = ?failed_file, file, tries, "journal writes resumed in another file");
         self.env.signals.committed.notify();
         self.env.signals.commit_wakeup.notify();
@@ -91,24 +90,26 @@ impl<D: Disk> Committer<D> {
     async fn try_relocate_journal(&self, lane: Lane) -> DiskResult<()> {
         // Extents that reach their segments do not have to be copied into the journal.
         self.rewrite_parked_extents(lane).await;
-        let first = self.journal.acknowledged(lane) + 1;
+        let first = self.journal.progress[lane].acknowledged() + 1;
         let bytes = {
             let mut state = self.state.borrow_mut();
             state.parked[lane].sort_by_key(|flight| flight.sequence);
             state.parked[lane].iter().map(|flight| flight.reframed(1, 0).len()).sum()
         };
-        let file = self.journal.fresh_journal(lane, first, bytes).await?;
+        let file = self.journal.rotator.fresh_journal(lane, first, bytes).await?;
         let (frames, mut at) = {
             let state = self.state.borrow();
-            let mark = self.journal.flush_mark(lane).min(first - 1);
+            let mark = self.journal.progress[lane].flush_mark().min(first - 1);
             let frames: Vec<(u64, Vec<u8>)> = state.parked[lane]
                 .iter()
-                .map(|flight| (flight.sequence, flight.reframed(self.journal.incarnation(lane), mark)))
+                .map(|flight| {
+                    (flight.sequence, flight.reframed(self.journal.rotator.incarnation(lane), mark))
+                })
                 .collect();
             (frames, FILE_HEADER_BYTES)
         };
         for (sequence, frame) in &frames {
-            let placed = self.journal.reserve(lane, *sequence, frame.len());
+            let placed = self.journal.files.reserve(lane, *sequence, frame.len());
             assert!(
                 placed.is_some_and(|(_, position)| position == at),
                 "the new journal file must fit all parked frames"
@@ -120,7 +121,7 @@ impl<D: Disk> Committer<D> {
             at += frame.len() as u64;
         }
         self.env.disk.flush(&file).await?;
-        self.journal.list_active_file(lane).await;
+        self.journal.rotator.list_active_file(lane).await;
         if self.health.has_lost_directory() {
             return Err(DiskError::found(DiskOp::Flush, FileName::core_dir(self.env.core)));
         }

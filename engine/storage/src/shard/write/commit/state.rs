@@ -72,7 +72,12 @@ impl<D: Disk> Committer<D> {
             "batches were published without followers"
         );
         assert!(
-            state.parked.0.iter().flatten().all(|frame| frame.sequence < self.journal.sequence(frame.lane)),
+            state
+                .parked
+                .0
+                .iter()
+                .flatten()
+                .all(|frame| frame.sequence < self.journal.progress[frame.lane].sequence()),
             "a parked frame must be sealed"
         );
     }

@@ -10,18 +10,15 @@ use crate::journal::{BatchStorage, FrameEntry, JournalLocation, Lane};
 use crate::partition::tail::{TailBatch, TailBatchLayout};
 use crate::shard::context::table::state::Partitions;
 
-/// The number of empty entry vectors kept to avoid allocations.
-const SPARE_LISTS: usize = 4;
-
 impl<D: Disk> Journal<D> {
     /// Waits until all frames up to `sequence` are acknowledged. Returns false if the journal file fails first.
     pub(in crate::shard) async fn until_acknowledged(&self, lane: Lane, sequence: u64) -> bool {
         loop {
             let wait = self.env.signals.committed.wait();
-            if self.has_failed(lane) {
+            if self.progress[lane].has_failed() {
                 return false;
             }
-            if self.acknowledged(lane) >= sequence {
+            if self.progress[lane].acknowledged() >= sequence {
                 return true;
             }
             wait.await;
@@ -33,7 +30,6 @@ impl<D: Disk> Journal<D> {
         let (lane, commit) = (flight.lane, self.commits.get() + 1);
         self.commits.set(commit);
         {
-            let mut state = self.state_mut(lane);
             let mut table = self.table.borrow_mut();
             let mut slots = self.buffer.spare_slots();
             let mut bytes = 0;
@@ -46,13 +42,8 @@ impl<D: Disk> Journal<D> {
                 }
             }
             self.buffer.add_frame(commit, slots, bytes);
-            if times.flushed {
-                state.flush_mark = flight.sequence;
-            }
             self.count_commit(lane, times);
-            state.recent.note(*times);
-            state.sealed.pop_front();
-            self.lanes[lane].acknowledged.set(flight.sequence);
+            self.progress[lane].acknowledge(times);
             self.buffer.evict_if_pool_low(&mut table, &self.env.disk);
             if buggify(Site::EvictTails) {
                 self.buffer.evict(&mut table, usize::MAX / 2, &self.env.disk);
@@ -60,15 +51,11 @@ impl<D: Disk> Journal<D> {
             for entry in &flight.entries {
                 table.note_change(entry.slot);
             }
-            if state.spare_entries.len() < SPARE_LISTS {
-                let mut entries = flight.entries;
-                entries.clear();
-                state.spare_entries.push(entries);
-            }
+            self.frames[lane].recycle(flight.entries);
         }
         self.env.signals.committed.notify();
         self.env.signals.commit_wakeup.notify();
-        self.wake_lane_changes();
+        self.flusher.wake_lane_changes();
         if self.writer_is_due() {
             self.env.signals.writer_wakeup.notify();
         }
@@ -76,8 +63,8 @@ impl<D: Disk> Journal<D> {
 
     fn writer_is_due(&self) -> bool {
         self.buffer.has_writes(&self.env.disk)
-            || self.needed_journal_bytes().is_some()
-            || self.checkpoint_due()
+            || self.capacity.needed_journal_bytes().is_some()
+            || self.capacity.checkpoint_due()
     }
 
     /// Applies one entry of a durable frame, adding its batch to the partition's in-memory tail. Returns false if the

@@ -6,7 +6,8 @@
 use base::io::Disk;
 use base::{Offset, WallMs};
 
-use super::state::{FRAME_BYTES_TARGET, Journal, LaneState};
+use super::open_frame::FRAME_BYTES_TARGET;
+use super::state::Journal;
 use super::ticket::Ticket;
 use crate::journal::{BatchPlacement, FRAME_BYTES_MAX, Lane};
 use crate::partition::hosted::Partition;
@@ -38,13 +39,12 @@ impl<D: Disk> Journal<D> {
                 return Err(QuiesceError::Offline);
             }
             let pushed = {
-                let mut state = self.state_mut(Lane::Durable);
                 let mut table = self.table.borrow_mut();
                 let now = self.clock.now().wall;
                 if !table.partition(slot).is_some_and(|partition| is_current(partition)) {
                     return Err(QuiesceError::Superseded);
                 }
-                state.try_push_state(slot, stored, &payload, now, &self.env.disk)
+                self.try_push_state(slot, stored, &payload, now, &self.env.disk)
             };
             if let Some(ticket) = pushed {
                 apply(&mut self.table.borrow_mut());
@@ -67,9 +67,8 @@ impl<D: Disk> Journal<D> {
                 return false;
             }
             let pushed = {
-                let mut state = self.state_mut(Lane::Durable);
                 let table = self.table.borrow();
-                state.push_log_start(&table, slot, log_start, self.clock.now().wall, &self.env.disk)
+                self.push_log_start(&table, slot, log_start, self.clock.now().wall, &self.env.disk)
             };
             match pushed {
                 Some(Ok(ticket)) => {
@@ -82,31 +81,16 @@ impl<D: Disk> Journal<D> {
         }
     }
 
-    /// Adds a new log start offset to the open frame. Returns `None` if the partition was removed, and `Err` if the
-    /// caller must wait and retry.
-    pub(in crate::shard) fn push_log_start(
-        &self,
-        table: &Partitions<D>,
-        slot: u32,
-        log_start: Offset,
-        now: WallMs,
-        disk: &D,
-    ) -> Option<Result<Ticket, ()>> {
-        self.state_mut(Lane::Durable).push_log_start(table, slot, log_start, now, disk)
-    }
-}
-
-impl<D: Disk> LaneState<D> {
     /// Adds an encoded state entry to the open frame. Returns `None` if it does not fit.
     fn try_push_state(
-        &mut self,
+        &self,
         slot: u32,
         stored: &PartitionState,
         payload: &[u8],
         now: WallMs,
         disk: &D,
     ) -> Option<Ticket> {
-        if !self.frame.fits(payload.len(), FRAME_BYTES_TARGET) {
+        if !self.frame(Lane::Durable).fits(payload.len(), FRAME_BYTES_TARGET) {
             return None;
         }
         let end = stored.segments.end_place();
@@ -122,13 +106,15 @@ impl<D: Disk> LaneState<D> {
         };
         // State entries are rare and block other work, so allocate outside the pool rather than wait.
         let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
-        self.frame.push_state(slot, &place, payload, take).ok()?;
-        self.last_state = self.sequence;
-        Some(Ticket::new(Lane::Durable, self.sequence))
+        let sequence = self.progress[Lane::Durable].sequence();
+        self.frames[Lane::Durable].push_state(sequence, slot, &place, payload, take).ok()?;
+        Some(Ticket::new(Lane::Durable, sequence))
     }
 
-    fn push_log_start(
-        &mut self,
+    /// Adds a new log start offset to the open frame. Returns `None` if the partition was removed, and `Err` if the
+    /// caller must wait and retry.
+    pub(in crate::shard) fn push_log_start(
+        &self,
         table: &Partitions<D>,
         slot: u32,
         log_start: Offset,
@@ -136,7 +122,7 @@ impl<D: Disk> LaneState<D> {
         disk: &D,
     ) -> Option<Result<Ticket, ()>> {
         let partition = table.slots().get(slot as usize)?.as_deref()?;
-        if !self.frame.fits(0, FRAME_BYTES_TARGET) || partition.is_quiesced() {
+        if !self.frame(Lane::Durable).fits(0, FRAME_BYTES_TARGET) || partition.is_quiesced() {
             return Some(Err(()));
         }
         let end = partition.head.end_place();
@@ -150,7 +136,11 @@ impl<D: Disk> LaneState<D> {
             position: u64::from(end.position),
             appended_at: now,
         };
-        let pushed = self.frame.push_log_start(slot, &place, |bytes| disk.take(bytes));
-        Some(pushed.map(|()| Ticket::new(Lane::Durable, self.sequence)).map_err(|_| ()))
+        let pushed = self.frame_mut(Lane::Durable).push_log_start(slot, &place, |bytes| disk.take(bytes));
+        Some(
+            pushed
+                .map(|()| Ticket::new(Lane::Durable, self.progress[Lane::Durable].sequence()))
+                .map_err(|_| ()),
+        )
     }
 }

@@ -1,40 +1,93 @@
-//! Creates, rotates and deletes journal files.
+//! Creates, tracks and deletes journal files, and finds those that another process has deleted, replaced or truncated.
 
-use base::io::{DirEntry, Disk, DiskError, DiskResult, FileName, IO_BYTES_MAX, Open};
+use std::cell::{Ref, RefCell, RefMut};
+use std::rc::Rc;
 
-use super::state::Journal;
-use crate::journal::{
-    FILE_HEADER_BYTES, JournalFile, JournalRing, LANE_GUARD_NAME, Lane, file_name, file_number,
-};
+use base::io::{DirEntry, Disk, DiskResult, FileName, IO_BYTES_MAX, Open};
+use rustc_hash::FxHashMap;
 
-impl<D: Disk> Journal<D> {
-    /// Switches to the next free journal file, or returns false if there is none. Relaxed writes in the previous file
-    /// need no flush first, because the new header records the flush mark. The next flush covers both files.
-    pub(super) async fn rotate_journal(&self, lane: Lane) -> DiskResult<bool> {
-        if self.state(lane).ring.files() == 0 {
-            self.prepare_journal(lane, self.env.settings().journal_bytes_first).await?;
+use super::progress::LaneProgress;
+use crate::journal::{JournalFile, JournalRing, Lane, PerLane, file_name, file_number};
+use crate::shard::context::env::ShardEnv;
+use crate::shard::disk::space::state::SpaceMonitor;
+use crate::shard::write::buffer::state::WriteBuffer;
+
+/// The journal files of both lanes, with their open handles.
+pub(crate) struct JournalFiles<D: Disk> {
+    env: Rc<ShardEnv<D>>,
+    space: Rc<SpaceMonitor<D>>,
+    buffer: Rc<WriteBuffer<D>>,
+    progress: Rc<PerLane<LaneProgress>>,
+    lanes: PerLane<RefCell<LaneFiles<D::File>>>,
+}
+
+/// The files of one lane.
+struct LaneFiles<F> {
+    ring: JournalRing,
+    /// The open files, by number.
+    handles: FxHashMap<u32, F>,
+    next_file: u32,
+    /// The open frame is waiting for a free journal file.
+    starved: bool,
+}
+
+impl<F> LaneFiles<F> {
+    fn new(lane: Lane) -> Self {
+        LaneFiles {
+            ring: JournalRing::new(),
+            handles: FxHashMap::default(),
+            next_file: lane.first_file(),
+            starved: false,
         }
-        let (file, first, defer_header) = {
-            let state = &mut *self.state_mut(lane);
-            let bytes = state.frame.disk_bytes();
-            let last = state.ring.active();
-            let Some(file) = state.ring.advance(state.sequence, bytes) else { return Ok(false) };
-            // A file from an earlier run may have a corrupt header, in which case recovery identifies it only by its
-            // first frame. Its new header must therefore be flushed before that frame is overwritten.
-            let is_known = state.files.contains_key(&file.number);
-            let follows_unflushed =
-                state.flush_mark + 1 < state.sequence && last.is_some_and(|last| last != file);
-            let defer_header =
-                lane == Lane::Relaxed && is_known && follows_unflushed && state.ring.pin_previous();
-            (file, state.sequence, defer_header)
-        };
-        if defer_header {
-            self.begin_journal_deferred(file, first).await?;
-        } else {
-            self.begin_journal(file, first).await?;
-            self.list_active_file(lane).await;
-        }
-        Ok(true)
+    }
+}
+
+impl<D: Disk> JournalFiles<D> {
+    pub(super) fn new(
+        env: &Rc<ShardEnv<D>>,
+        space: &Rc<SpaceMonitor<D>>,
+        buffer: &Rc<WriteBuffer<D>>,
+        progress: &Rc<PerLane<LaneProgress>>,
+    ) -> Rc<Self> {
+        Rc::new(JournalFiles {
+            env: Rc::clone(env),
+            space: Rc::clone(space),
+            buffer: Rc::clone(buffer),
+            progress: Rc::clone(progress),
+            lanes: PerLane::from_fn(|lane| RefCell::new(LaneFiles::new(lane))),
+        })
+    }
+
+    fn state(&self, lane: Lane) -> Ref<'_, LaneFiles<D::File>> {
+        self.lanes[lane].borrow()
+    }
+
+    fn state_mut(&self, lane: Lane) -> RefMut<'_, LaneFiles<D::File>> {
+        self.lanes[lane].borrow_mut()
+    }
+
+    /// Borrows the lane's ring. The borrow must end before the next call that changes a file.
+    pub(super) fn ring(&self, lane: Lane) -> Ref<'_, JournalRing> {
+        Ref::map(self.state(lane), |state| &state.ring)
+    }
+
+    /// Whether an open frame waits for a journal file.
+    pub(in crate::shard) fn is_starved(&self) -> bool {
+        Lane::ALL.into_iter().any(|lane| self.state(lane).starved)
+    }
+
+    /// Whether this lane's open frame waits for a journal file.
+    pub(super) fn is_lane_starved(&self, lane: Lane) -> bool {
+        self.state(lane).starved
+    }
+
+    pub(super) fn set_starved(&self, lane: Lane, starved: bool) {
+        self.state_mut(lane).starved = starved;
+    }
+
+    /// The journal bytes that no checkpoint covers yet.
+    pub(in crate::shard) fn bytes_used(&self) -> u64 {
+        Lane::ALL.into_iter().map(|lane| self.state(lane).ring.bytes_used()).sum()
     }
 
     /// Adds a new file to a lane.
@@ -54,7 +107,7 @@ impl<D: Disk> Journal<D> {
             return Err(error);
         }
         let mut state = self.state_mut(lane);
-        state.files.insert(number, handle);
+        state.handles.insert(number, handle);
         state.ring.add(JournalFile { number, bytes });
         state.starved = false;
         drop(state);
@@ -90,9 +143,8 @@ impl<D: Disk> Journal<D> {
 
     /// Takes over a file that an earlier run left in the core's directory, if it belongs to the journal. A file that
     /// is too small or surplus is deleted after the next checkpoint, unless it is held.
-    pub(in crate::shard) fn adopt(&self, entry: &DirEntry) {
+    pub(super) fn adopt(&self, entry: &DirEntry) {
         let base = entry.name.base();
-        self.has_guard.set(self.has_guard.get() || base == LANE_GUARD_NAME);
         // Never reuse the number of a quarantined journal file: a later quarantine would overwrite that file.
         let name = base.strip_prefix("damaged-").unwrap_or(base);
         let Some(number) = file_number(name) else { return };
@@ -115,14 +167,14 @@ impl<D: Disk> Journal<D> {
         self.state(lane).ring.has_free()
     }
 
-    /// Keeps a durable file from being reused or deleted until [`Journal::release`]. See [`JournalRing::hold`].
+    /// Keeps a durable file from being reused or deleted until [`Self::release`]. See [`JournalRing::hold`].
     pub(in crate::shard) fn hold(&self, number: u32) {
         self.reserve_file_number(number);
         self.state_mut(Lane::Durable).ring.hold(number);
     }
 
-    /// Ends [`Journal::hold`]. A retained file returns to the ring if `reuse` is set and the ring needs it. Otherwise
-    /// [`Journal::remove_failed_journals`] deletes it.
+    /// Ends [`Self::hold`]. A retained file returns to the ring if `reuse` is set and the ring needs it. Otherwise
+    /// [`Self::remove_failed_journals`] deletes it.
     pub(in crate::shard) fn release(&self, number: u32, reuse: bool) {
         let retained = self.state(Lane::Durable).ring.retained(number);
         let reuse = reuse && retained.is_some_and(|file| self.is_reusable(file));
@@ -140,63 +192,6 @@ impl<D: Disk> Journal<D> {
         self.state(Lane::Durable).ring.files() < self.env.settings().journal_files
     }
 
-    /// Whether the relaxed lane has left files or checkpoint fields that releases without lanes reject.
-    pub(in crate::shard) fn has_relaxed_files(&self) -> bool {
-        self.has_guard.get() || self.relaxed_position(self.durable()).is_some()
-    }
-
-    /// Deletes the relaxed lane at shutdown. Both checkpoints must cover all its frames.
-    pub(in crate::shard) async fn remove_relaxed_files(&self) -> DiskResult<()> {
-        let dir = FileName::core_dir(self.env.core);
-        for entry in self.env.disk.list(&dir).await? {
-            if file_number(entry.name.base()).map(Lane::of_file) == Some(Lane::Relaxed) {
-                self.env.disk.remove(&entry.name).await?;
-            }
-        }
-        self.env.disk.sync_dir(&dir).await?;
-        self.env.disk.remove(&dir.join(LANE_GUARD_NAME)).await?;
-        self.env.disk.sync_dir(&dir).await?;
-        self.has_guard.set(false);
-        self.state_mut(Lane::Relaxed).ring = JournalRing::new();
-        self.restart_at(Lane::Relaxed, 1, 0);
-        self.unflushed.take();
-        Ok(())
-    }
-
-    /// Marks the active journal file as failed, so that no further frame is acknowledged on it.
-    pub(in crate::shard) fn mark_journal_failed(&self, lane: Lane, error: &DiskError) {
-        if !self.lanes[lane].failed.replace(true) && !self.health.has_lost_directory() {
-            tracing::error!(
-                core = self.env.core.0,
-                ?lane,
-                %error,
-                "journal commit failed; rewriting unacknowledged records to another journal file"
-            );
-            self.env.stats().journals_failed += 1;
-        }
-        self.env.signals.committed.notify();
-    }
-
-    /// Starts an empty journal file that can hold `bytes` of frames, creating one if necessary. `first` is the sequence
-    /// number of the file's first frame.
-    pub(in crate::shard) async fn fresh_journal(
-        &self,
-        lane: Lane,
-        first: u64,
-        bytes: usize,
-    ) -> DiskResult<D::File> {
-        loop {
-            let file = self.state_mut(lane).ring.advance(first, bytes);
-            match file {
-                Some(file) => return self.begin_journal(file, first).await,
-                None => {
-                    let needed = (FILE_HEADER_BYTES + bytes as u64).next_multiple_of(IO_BYTES_MAX as u64);
-                    self.prepare_journal(lane, needed.max(self.env.settings().journal_bytes_first)).await?;
-                }
-            }
-        }
-    }
-
     /// Deletes failed and surplus journal files whose frames are no longer needed.
     pub(in crate::shard) async fn remove_failed_journals(&self) {
         let obsolete = Lane::ALL.map(|lane| match lane {
@@ -204,7 +199,7 @@ impl<D: Disk> Journal<D> {
             Lane::Relaxed => self.state_mut(lane).ring.take_deletable(),
         });
         for file in obsolete.into_iter().flatten() {
-            self.state_mut(file.lane()).files.remove(&file.number);
+            self.state_mut(file.lane()).handles.remove(&file.number);
             let name = FileName::core_dir(self.env.core).join(file_name(file.number));
             if let Err(error) = self.env.disk.remove(&name).await {
                 tracing::warn!(%error, "could not delete an obsolete journal file; it still uses disk space");
@@ -212,11 +207,23 @@ impl<D: Disk> Journal<D> {
         }
     }
 
-    /// Stops writing to the active file after an I/O error.
-    pub(in crate::shard) fn fail_active_file(&self, lane: Lane) -> Option<u32> {
-        if lane == Lane::Relaxed {
-            self.suspect_unflushed();
-        }
+    /// See [`JournalRing::advance`].
+    pub(super) fn advance(&self, lane: Lane, first: u64, bytes: usize) -> Option<JournalFile> {
+        self.state_mut(lane).ring.advance(first, bytes)
+    }
+
+    /// Pins the relaxed lane's previous file. See [`JournalRing::pin_previous`].
+    pub(super) fn pin_previous(&self) -> bool {
+        self.state_mut(Lane::Relaxed).ring.pin_previous()
+    }
+
+    /// Ends [`Self::pin_previous`].
+    pub(super) fn unpin(&self) {
+        self.state_mut(Lane::Relaxed).ring.unpin();
+    }
+
+    /// Takes the active file out of use after an I/O error, and returns its number.
+    pub(super) fn fail_active_file(&self, lane: Lane) -> Option<u32> {
         self.state_mut(lane).ring.fail_active()
     }
 
@@ -242,5 +249,96 @@ impl<D: Disk> Journal<D> {
         bytes: usize,
     ) -> Option<(JournalFile, u64)> {
         self.state_mut(lane).ring.reserve(sequence, bytes)
+    }
+
+    /// Records each lane's write position at the start of a checkpoint.
+    pub(super) fn mark_checkpoint_start(&self) {
+        for lane in Lane::ALL {
+            self.state_mut(lane).ring.mark_checkpoint_start();
+        }
+    }
+
+    /// Frees the lane's files whose frames are all at or below `covered`.
+    pub(super) fn trim(&self, lane: Lane, covered: u64) {
+        let state = &mut *self.state_mut(lane);
+        state.ring.trim(covered);
+        // A failed file stays open, because it may have been deleted.
+        for file in state.ring.retained_files() {
+            state.handles.remove(&file.number);
+        }
+        state.starved = false;
+    }
+
+    /// Forgets the lane's files and closes them. Their numbers are not reused.
+    pub(super) fn clear(&self, lane: Lane) {
+        let mut state = self.state_mut(lane);
+        *state = LaneFiles { next_file: state.next_file, ..LaneFiles::new(lane) };
+    }
+
+    /// The handle of a file, which is opened if necessary.
+    pub(super) async fn open(&self, file: JournalFile) -> DiskResult<D::File> {
+        if let Some(handle) = self.open_handle(file.number) {
+            return Ok(handle);
+        }
+        let handle = self.env.disk.open(&self.path_of(file), Open::Existing).await?;
+        self.state_mut(file.lane()).handles.insert(file.number, handle.clone());
+        Ok(handle)
+    }
+
+    /// The handle of one of the lane's files, if it is open.
+    pub(super) fn handle_in(&self, lane: Lane, number: u32) -> Option<D::File> {
+        self.state(lane).handles.get(&number).cloned()
+    }
+
+    /// The handle of a file, if the journal has it open. It stays readable after the file is deleted.
+    pub(in crate::shard) fn open_handle(&self, number: u32) -> Option<D::File> {
+        self.handle_in(Lane::of_file(number), number)
+    }
+
+    /// The active, sealed and free files of both lanes.
+    pub(in crate::shard) fn ring_files(&self) -> Vec<JournalFile> {
+        self.state(Lane::Durable).ring.members().chain(self.state(Lane::Relaxed).ring.members()).collect()
+    }
+
+    /// The files that only the backlog needs.
+    pub(in crate::shard) fn backlog_files(&self) -> Vec<JournalFile> {
+        self.state(Lane::Durable).ring.retained_files().collect()
+    }
+
+    /// Those of `files` that recovery would not find.
+    pub(in crate::shard) async fn lost_files(&self, files: Vec<JournalFile>) -> Vec<JournalFile> {
+        let mut lost = Vec::new();
+        for file in files {
+            if self
+                .env
+                .disk
+                .is_lost(&self.path_of(file), self.open_handle(file.number).as_ref(), file.bytes)
+                .await
+            {
+                lost.push(file);
+            }
+        }
+        lost
+    }
+
+    /// Places no further frame in a lost file. Returns false if the file is no longer in use, or cannot be given up yet.
+    pub(in crate::shard) fn abandon(&self, file: JournalFile) -> bool {
+        let lane = file.lane();
+        let is_in_failover = self.progress[lane].has_failed() && self.active_file(lane) == Some(file);
+        if is_in_failover || !self.state_mut(lane).ring.abandon(file) {
+            return false;
+        }
+        tracing::error!(
+            file = %self.path_of(file),
+            "another process deleted, replaced or truncated a journal file; copying the records that are still \
+             readable to their segments. Never delete journal files: they hold acknowledged records"
+        );
+        self.env.stats().journals_failed += 1;
+        self.env.signals.files.notify();
+        true
+    }
+
+    fn path_of(&self, file: JournalFile) -> FileName {
+        FileName::core_dir(self.env.core).join(file_name(file.number))
     }
 }

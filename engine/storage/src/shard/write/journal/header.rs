@@ -1,4 +1,4 @@
-//! Writes the header that starts each use of a journal file.
+//! Switches journal files, and writes the header that starts each use of a file.
 //!
 //! Flushing the header also flushes all segment data in the device's cache, which takes tens of milliseconds if nothing
 //! else flushes regularly. In the relaxed lane the flush is therefore *deferred*: the header is written like the
@@ -14,14 +14,24 @@
 //! - Every startup skips one incarnation. Frames may reach the disk without their header, and must never be mistaken
 //!   for frames from a later use of the file.
 
-use base::io::{BLOCK, Disk, DiskResult, FileName, Open};
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use base::io::{BLOCK, Disk, DiskResult, FileName, IO_BYTES_MAX};
 use zerocopy::IntoBytes;
 
-use super::state::Journal;
+use super::files::JournalFiles;
+use super::inventory::JournalInventory;
+use super::open_frame::OpenFrame;
+use super::progress::LaneProgress;
 use crate::journal::{
-    FileHeader, JournalFile, LANE_GUARD_NAME, Lane, file_name, lane_guard, next_incarnation,
+    FILE_HEADER_BYTES, FileHeader, JournalFile, LANE_GUARD_NAME, Lane, PerLane, file_number, lane_guard,
+    next_incarnation,
 };
+use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::causes::OfflineCause;
+use crate::shard::context::health::state::Health;
+use crate::shard::write::buffer::state::WriteBuffer;
 
 /// A clean shutdown resets the relaxed lane. Its numbering restarts from the `durable` incarnation, which every start
 /// raises, so that a file restored from an earlier run is recognized as stale. Each step leaves room for 65,536 files.
@@ -30,9 +40,135 @@ fn first_relaxed_incarnation(durable: u64) -> u64 {
     base + (durable << 16) % base
 }
 
-impl<D: Disk> Journal<D> {
+/// Moves a lane to its next journal file, and owns the header of the active one.
+pub(crate) struct JournalRotator<D: Disk> {
+    env: Rc<ShardEnv<D>>,
+    health: Rc<Health<D>>,
+    buffer: Rc<WriteBuffer<D>>,
+    progress: Rc<PerLane<LaneProgress>>,
+    frames: Rc<PerLane<OpenFrame<D::Buf>>>,
+    files: Rc<JournalFiles<D>>,
+    inventory: Rc<JournalInventory<D>>,
+    incarnations: PerLane<Cell<u64>>,
+    /// The active file's header allows state entries.
+    allows_state_entries: PerLane<Cell<bool>>,
+    /// The relaxed lane's active file and its header block, while the header awaits its deferred flush.
+    deferred_header: RefCell<Option<(D::File, D::Chunk)>>,
+    /// The [guard file](crate::journal::LANE_GUARD_NAME) is durable.
+    has_guard: Cell<bool>,
+}
+
+impl<D: Disk> JournalRotator<D> {
+    #[expect(clippy::too_many_arguments, reason = "each dependency is passed explicitly")]
+    pub(super) fn new(
+        env: &Rc<ShardEnv<D>>,
+        health: &Rc<Health<D>>,
+        buffer: &Rc<WriteBuffer<D>>,
+        progress: &Rc<PerLane<LaneProgress>>,
+        frames: &Rc<PerLane<OpenFrame<D::Buf>>>,
+        files: &Rc<JournalFiles<D>>,
+        inventory: &Rc<JournalInventory<D>>,
+        incarnation: u64,
+    ) -> Rc<Self> {
+        Rc::new(JournalRotator {
+            env: Rc::clone(env),
+            health: Rc::clone(health),
+            buffer: Rc::clone(buffer),
+            progress: Rc::clone(progress),
+            frames: Rc::clone(frames),
+            files: Rc::clone(files),
+            inventory: Rc::clone(inventory),
+            incarnations: PerLane([incarnation, Lane::Relaxed.incarnation_base()].map(Cell::new)),
+            allows_state_entries: PerLane::default(),
+            deferred_header: RefCell::new(None),
+            has_guard: Cell::new(false),
+        })
+    }
+
+    /// The highest incarnation used by any of the lane's files.
+    pub(in crate::shard) fn incarnation(&self, lane: Lane) -> u64 {
+        self.incarnations[lane].get()
+    }
+
+    /// Whether the header of the lane's active file allows state entries.
+    pub(super) fn allows_state_entries(&self, lane: Lane) -> bool {
+        self.allows_state_entries[lane].get()
+    }
+
+    /// Whether the header of the lane's active file awaits its flush.
+    pub(super) fn has_deferred_header(&self, lane: Lane) -> bool {
+        lane == Lane::Relaxed && self.deferred_header.borrow().is_some()
+    }
+
+    /// Whether the guard file exists.
+    pub(super) fn has_guard(&self) -> bool {
+        self.has_guard.get()
+    }
+
+    /// Records that an earlier run left the guard file.
+    pub(super) fn adopt_guard(&self) {
+        self.has_guard.set(true);
+    }
+
+    /// Continues the lane's incarnations after `incarnation`, while it has no active file.
+    pub(super) fn restart_at(&self, lane: Lane, incarnation: u64) {
+        self.incarnations[lane].set(incarnation.max(lane.incarnation_base()));
+        self.allows_state_entries[lane].set(false);
+        self.forget_deferred_header(lane);
+    }
+
+    /// Switches to the next free journal file, or returns false if there is none. Relaxed writes in the previous file
+    /// need no flush first, because the new header records the flush mark. The next flush covers both files.
+    pub(super) async fn rotate_journal(&self, lane: Lane) -> DiskResult<bool> {
+        if self.files.ring(lane).files() == 0 {
+            self.files.prepare_journal(lane, self.env.settings().journal_bytes_first).await?;
+        }
+        let progress = &self.progress[lane];
+        let (first, bytes) = (progress.sequence(), self.frames[lane].builder().disk_bytes());
+        let last = self.files.active_file(lane);
+        let Some(file) = self.files.advance(lane, first, bytes) else { return Ok(false) };
+        // A file from an earlier run may have a corrupt header, in which case recovery identifies it only by its
+        // first frame. Its new header must therefore be flushed before that frame is overwritten.
+        let is_known = self.files.handle_in(lane, file.number).is_some();
+        let follows_unflushed = progress.flush_mark() + 1 < first && last.is_some_and(|last| last != file);
+        if lane == Lane::Relaxed && is_known && follows_unflushed && self.files.pin_previous() {
+            self.begin_journal_deferred(file, first).await?;
+        } else {
+            self.begin_journal(file, first).await?;
+            self.list_active_file(lane).await;
+        }
+        Ok(true)
+    }
+
+    /// Starts an empty journal file that can hold `bytes` of frames, creating one if necessary. `first` is the sequence
+    /// number of the file's first frame.
+    pub(in crate::shard) async fn fresh_journal(
+        &self,
+        lane: Lane,
+        first: u64,
+        bytes: usize,
+    ) -> DiskResult<D::File> {
+        loop {
+            let file = self.files.advance(lane, first, bytes);
+            match file {
+                Some(file) => return self.begin_journal(file, first).await,
+                None => {
+                    let needed = (FILE_HEADER_BYTES + bytes as u64).next_multiple_of(IO_BYTES_MAX as u64);
+                    self.files
+                        .prepare_journal(lane, needed.max(self.env.settings().journal_bytes_first))
+                        .await?;
+                }
+            }
+        }
+    }
+
+    /// Lists the lane's active file in the inventory, once its header is durable.
+    pub(in crate::shard) async fn list_active_file(&self, lane: Lane) {
+        self.inventory.list_active_file(lane, self.incarnation(lane)).await;
+    }
+
     /// Starts a journal file at frame sequence `first`. The header is durable on return.
-    pub(super) async fn begin_journal(&self, file: JournalFile, first: u64) -> DiskResult<D::File> {
+    async fn begin_journal(&self, file: JournalFile, first: u64) -> DiskResult<D::File> {
         if file.lane() == Lane::Relaxed && !self.has_guard.get() {
             self.env
                 .disk
@@ -52,47 +188,53 @@ impl<D: Disk> Journal<D> {
         Ok(handle)
     }
 
-    /// Like [`Journal::begin_journal`], but leaves the header's flush to a background task.
-    pub(super) async fn begin_journal_deferred(&self, file: JournalFile, first: u64) -> DiskResult<()> {
+    /// Like [`Self::begin_journal`], but leaves the header's flush to a background task.
+    async fn begin_journal_deferred(&self, file: JournalFile, first: u64) -> DiskResult<()> {
         let (handle, block) = self.new_header(file, first).await?;
         self.env.disk.write_cached(&handle, 0, block.clone()).await?;
-        self.state_mut(Lane::Relaxed).deferred_header = Some((handle, block));
-        self.flush_wakeup.notify();
+        *self.deferred_header.borrow_mut() = Some((handle, block));
+        self.env.signals.flush_wakeup.notify();
         self.on_journal_started();
         Ok(())
     }
 
     /// Flushes the header of the relaxed lane's active file, if that was deferred.
     pub(super) async fn flush_deferred_header(&self) -> DiskResult<()> {
-        let Some((file, block)) = self.state(Lane::Relaxed).deferred_header.clone() else { return Ok(()) };
+        let Some((file, block)) = self.deferred_header.borrow().clone() else { return Ok(()) };
         let incarnation = self.incarnation(Lane::Relaxed);
         let written = self.env.disk.write_durably(&file, 0, block).await;
         // The result is irrelevant if the lane has failed over to another file.
         if incarnation == self.incarnation(Lane::Relaxed) {
             written?;
-            self.state_mut(Lane::Relaxed).ring.unpin();
-            self.state_mut(Lane::Relaxed).deferred_header = None;
+            self.files.unpin();
+            self.forget_deferred_header(Lane::Relaxed);
             self.list_active_file(Lane::Relaxed).await;
         }
         Ok(())
     }
 
+    fn forget_deferred_header(&self, lane: Lane) {
+        if lane == Lane::Relaxed {
+            self.deferred_header.take();
+        }
+    }
+
     async fn new_header(&self, file: JournalFile, first: u64) -> DiskResult<(D::File, D::Chunk)> {
         let header = {
-            let durable = self.incarnation(Lane::Durable);
-            let journal = &mut *self.state_mut(file.lane());
-            if file.lane() == Lane::Relaxed && journal.incarnation <= Lane::Relaxed.incarnation_base() {
-                journal.incarnation = first_relaxed_incarnation(durable);
+            let lane = file.lane();
+            let mut highest = self.incarnation(lane);
+            if lane == Lane::Relaxed && highest <= Lane::Relaxed.incarnation_base() {
+                highest = first_relaxed_incarnation(self.incarnation(Lane::Durable));
             }
-            journal.incarnation = next_incarnation(journal.incarnation, self.env.core.0);
-            journal.deferred_header = None;
-            journal.starved = false;
-            journal.allows_state_entries = journal.last_state >= first;
-            let flushed = journal.flush_mark.min(first - 1);
-            let header = FileHeader::new(self.env.core.0, journal.incarnation, first, flushed);
-            if journal.allows_state_entries { header.with_states() } else { header }
+            self.incarnations[lane].set(next_incarnation(highest, self.env.core.0));
+            self.forget_deferred_header(lane);
+            self.files.set_starved(lane, false);
+            self.allows_state_entries[lane].set(self.frames[lane].last_state() >= first);
+            let flushed = self.progress[lane].flush_mark().min(first - 1);
+            let header = FileHeader::new(self.env.core.0, self.incarnation(lane), first, flushed);
+            if self.allows_state_entries(lane) { header.with_states() } else { header }
         };
-        let handle = self.journal_handle(file).await?;
+        let handle = self.files.open(file).await?;
         let mut block = self.buffer.acquire_io_buffer(BLOCK).await;
         block[..BLOCK].fill(0);
         block[..header.as_bytes().len()].copy_from_slice(header.as_bytes());
@@ -101,20 +243,26 @@ impl<D: Disk> Journal<D> {
 
     fn on_journal_started(&self) {
         // The shard no longer needs a checkpoint to free a file. Clear that cause here, as none may become due.
-        if !self.is_starved() {
+        if !self.files.is_starved() {
             self.health.clear_offline_cause(OfflineCause::Checkpoint);
         }
         // The journal may now be half full, in which case another file must be preallocated.
         self.env.signals.writer_wakeup.notify();
     }
 
-    async fn journal_handle(&self, file: JournalFile) -> DiskResult<D::File> {
-        if let Some(handle) = self.state(file.lane()).files.get(&file.number) {
-            return Ok(handle.clone());
+    /// Deletes the relaxed lane's files, and then the guard file.
+    pub(super) async fn remove_relaxed_files(&self) -> DiskResult<()> {
+        let dir = FileName::core_dir(self.env.core);
+        for entry in self.env.disk.list(&dir).await? {
+            if file_number(entry.name.base()).map(Lane::of_file) == Some(Lane::Relaxed) {
+                self.env.disk.remove(&entry.name).await?;
+            }
         }
-        let name = FileName::core_dir(self.env.core).join(file_name(file.number));
-        let handle = self.env.disk.open(&name, Open::Existing).await?;
-        self.state_mut(file.lane()).files.insert(file.number, handle.clone());
-        Ok(handle)
+        self.env.disk.sync_dir(&dir).await?;
+        self.env.disk.remove(&dir.join(LANE_GUARD_NAME)).await?;
+        self.env.disk.sync_dir(&dir).await?;
+        self.has_guard.set(false);
+        self.files.clear(Lane::Relaxed);
+        Ok(())
     }
 }

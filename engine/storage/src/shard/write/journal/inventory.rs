@@ -1,29 +1,58 @@
 //! Lists the journal's files in the shard's inventory.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use base::io::Disk;
 
-use super::state::Journal;
+use super::files::JournalFiles;
+use super::progress::LaneProgress;
 use super::ticket::Ticket;
 use crate::journal::{Lane, PerLane};
+use crate::shard::context::env::ShardEnv;
+use crate::shard::context::health::state::Health;
 use crate::shard::startup::inventory::format::{CheckpointVersion, ListedJournal};
+use crate::shard::startup::inventory::writer::InventoryWriter;
 
-impl<D: Disk> Journal<D> {
+/// The durable list of the journal files and the checkpoint that the next start must find.
+pub(crate) struct JournalInventory<D: Disk> {
+    env: Rc<ShardEnv<D>>,
+    health: Rc<Health<D>>,
+    progress: Rc<PerLane<LaneProgress>>,
+    files: Rc<JournalFiles<D>>,
+    writer: InventoryWriter,
+}
+
+impl<D: Disk> JournalInventory<D> {
+    pub(super) fn new(
+        env: &Rc<ShardEnv<D>>,
+        health: &Rc<Health<D>>,
+        progress: &Rc<PerLane<LaneProgress>>,
+        files: &Rc<JournalFiles<D>>,
+    ) -> Rc<Self> {
+        Rc::new(JournalInventory {
+            env: Rc::clone(env),
+            health: Rc::clone(health),
+            progress: Rc::clone(progress),
+            files: Rc::clone(files),
+            writer: InventoryWriter::new(env.core),
+        })
+    }
+
     /// Keeps the file lengths that an earlier run recorded, because a retained file may have been shortened since.
-    pub(in crate::shard) fn restore_inventory(&self, journals: Vec<ListedJournal>) {
-        self.inventory.update(|inventory| inventory.journals = journals);
+    pub(in crate::shard) fn restore(&self, journals: Vec<ListedJournal>) {
+        self.writer.update(|inventory| inventory.journals = journals);
     }
 
     /// Lists the lane's active file. Its header must be durable, and only a checkpoint may release the file afterwards.
-    pub(in crate::shard) async fn list_active_file(&self, lane: Lane) {
-        let Some(file) = self.active_file(lane).filter(|_| !self.health.is_closing()) else { return };
-        let (number, bytes, incarnation) = (file.number, file.bytes, self.incarnation(lane));
-        self.inventory.update(|inventory| {
+    pub(super) async fn list_active_file(&self, lane: Lane, incarnation: u64) {
+        let Some(file) = self.files.active_file(lane).filter(|_| !self.health.is_closing()) else { return };
+        let (number, bytes) = (file.number, file.bytes);
+        self.writer.update(|inventory| {
             inventory.journals.retain(|listed| listed.number != number);
             inventory.journals.push(ListedJournal { number, incarnation, bytes, is_in_use: true });
         });
-        self.save_inventory().await;
+        self.save().await;
     }
 
     /// Lists a durable checkpoint, directly after it has released the files that it `covered`. `retained` has the
@@ -37,21 +66,21 @@ impl<D: Disk> Journal<D> {
         // A clean shutdown adds no more frames, and deletes the relaxed lane.
         let is_finished = |lane| {
             self.health.is_closing()
-                && (lane == Lane::Relaxed || covered.sequence(lane) >= self.acknowledged(lane))
+                && (lane == Lane::Relaxed || covered.sequence(lane) >= self.progress[lane].acknowledged())
         };
-        self.inventory.update(|inventory| {
+        self.writer.update(|inventory| {
             inventory.checkpoint = checkpoint;
             inventory.covered = PerLane::from_fn(|lane| covered.sequence(lane));
             inventory.journals.retain_mut(|file| {
                 let lane = Lane::of_file(file.number);
-                file.is_in_use &= self.state(lane).ring.is_in_use(file.number) && !is_finished(lane);
+                file.is_in_use &= self.files.ring(lane).is_in_use(file.number) && !is_finished(lane);
                 retained.remove(&file.number) == Some(file.incarnation) || file.is_in_use
             });
             inventory.journals.extend(retained.into_iter().filter_map(|(number, incarnation)| {
                 Some(ListedJournal {
                     number,
                     incarnation,
-                    bytes: self.retained_bytes(number)?,
+                    bytes: self.files.retained_bytes(number)?,
                     is_in_use: false,
                 })
             }));
@@ -59,9 +88,9 @@ impl<D: Disk> Journal<D> {
     }
 
     /// Makes the listed files and checkpoint durable.
-    pub(in crate::shard) async fn save_inventory(&self) {
+    pub(in crate::shard) async fn save(&self) {
         if !self.health.has_lost_directory() {
-            self.inventory.save(&self.env.disk).await;
+            self.writer.save(&self.env.disk).await;
         }
     }
 }

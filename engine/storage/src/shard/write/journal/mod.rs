@@ -31,25 +31,39 @@
 //! 6. A [guard file](crate::journal::LANE_GUARD_NAME), which releases without lanes reject, precedes the first relaxed
 //!    frame. A clean shutdown deletes the relaxed files once both checkpoints cover them, and then the guard.
 //!
+//! # Components
+//!
+//! Each component keeps its state private, and calls only the components above it in this table.
+//!
+//! | File | Type | Purpose |
+//! |---|---|---|
+//! | `progress` | `LaneProgress` | Tracks which of a lane's frames are sealed, acknowledged and flushed |
+//! | `open_frame` | `OpenFrame` | The frame of a lane that accepts new entries |
+//! | `files` | `JournalFiles` | Creates, tracks and deletes journal files, and finds lost ones |
+//! | `inventory` | `JournalInventory` | Lists the journal's files in the shard's inventory |
+//! | `header` | `JournalRotator` | Switches journal files, and writes the header that starts each use of a file |
+//! | `unflushed` | `UnflushedFrames` | Tracks the frames that the relaxed lane has written but not flushed |
+//! | `relaxed` | `RelaxedFlusher` | Flushes the relaxed lane in the background, and moves partitions between lanes |
+//! | `capacity` | `JournalCapacity` | Decides from journal usage when another journal file or a checkpoint is needed |
+//! | `high_watermarks` | `HighWatermarkWriter` | Persists the changed high watermarks once per second |
+//! | `state` | `Journal` | Connects the components |
+//!
+//! The other files hold the methods of `Journal` and the values that it returns.
+//!
 //! | File | Purpose |
 //! |---|---|
-//! | `state` | The `Journal` type, its state and its invariants |
 //! | `acknowledge` | Acknowledges written frames in sequence order and makes their batches visible |
-//! | `capacity` | Decides from journal usage when another journal file or a checkpoint is needed |
+//! | `durability` | Issues tickets and waits until they are durable |
 //! | `entries` | Journals partition states and log start offsets |
-//! | `files` | Creates, rotates and deletes journal files |
 //! | `flight` | An in-flight journal frame, and helpers that locate batches in its buffers |
 //! | `frame_times` | Commit timestamps of recent journal frames, measured with the disk's clock |
-//! | `header` | Writes the header that starts each use of a journal file |
-//! | `high_watermarks` | Persists the changed high watermarks of replicated partitions once per second |
-//! | `inventory` | Lists the journal's files in the shard's inventory |
-//! | `presence` | Finds deleted, replaced and truncated journal files, and takes them out of use |
-//! | `relaxed` | Flushes the relaxed lane in the background, and moves partitions between lanes |
+//! | `lifecycle` | The journal's part in startup, checkpoints, failovers and shutdown |
 //! | `seal` | Decides when to seal the open frame, and reserves its place in a journal file |
 //! | `ticket` | Tickets, which let callers wait until an append is durable |
 
 pub(in crate::shard) mod acknowledge;
 pub(in crate::shard) mod capacity;
+pub(in crate::shard) mod durability;
 pub(in crate::shard) mod entries;
 pub(in crate::shard) mod files;
 pub(in crate::shard) mod flight;
@@ -57,8 +71,11 @@ pub(in crate::shard) mod frame_times;
 pub(in crate::shard) mod header;
 pub(in crate::shard) mod high_watermarks;
 pub(in crate::shard) mod inventory;
-pub(in crate::shard) mod presence;
+pub(in crate::shard) mod lifecycle;
+pub(in crate::shard) mod open_frame;
+pub(in crate::shard) mod progress;
 pub(in crate::shard) mod relaxed;
 pub(in crate::shard) mod seal;
 pub(in crate::shard) mod state;
 pub(in crate::shard) mod ticket;
+pub(in crate::shard) mod unflushed;

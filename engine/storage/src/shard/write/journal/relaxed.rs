@@ -3,7 +3,8 @@
 //! One task performs the lane's flushes, so that a write error, which the kernel reports only once, cannot go to one
 //! flush while another succeeds. Frames are written and acknowledged during a flush, unless they reach `flush.messages`.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 
 use base::io::{Disk, DiskResult};
 use base::record::BatchHeader;
@@ -11,16 +12,59 @@ use base::{Bug, Instant, Now, Site, buggify, planted};
 use futures_util::future::join;
 use smallvec::SmallVec;
 
-use super::state::Journal;
-use crate::journal::Lane;
+use super::files::JournalFiles;
+use super::header::JournalRotator;
+use super::open_frame::OpenFrame;
+use super::progress::LaneProgress;
+use super::unflushed::UnflushedFrames;
+use crate::journal::{Lane, PerLane};
 use crate::partition::hosted::Partition;
+use crate::shard::context::clock::state::ShardClock;
+use crate::shard::context::env::ShardEnv;
+use crate::shard::context::table::state::PartitionTable;
 
 /// The maximum number of files to flush individually. Segment writes wait for a flush once too many files are
 /// unflushed, and producers wait for segment writes. With 10,000 partitions, 1,700 flushes stalled producers for 0.2 s,
 /// and for seconds on a busy disk.
 const INDIVIDUAL_FLUSHES_MAX: usize = 256;
 
-impl<D: Disk> Journal<D> {
+/// Flushes the relaxed lane, and holds back the partitions that need such a flush to change lanes.
+pub(crate) struct RelaxedFlusher<D: Disk> {
+    env: Rc<ShardEnv<D>>,
+    clock: Rc<ShardClock<D>>,
+    table: Rc<PartitionTable<D>>,
+    progress: Rc<PerLane<LaneProgress>>,
+    frames: Rc<PerLane<OpenFrame<D::Buf>>>,
+    files: Rc<JournalFiles<D>>,
+    rotator: Rc<JournalRotator<D>>,
+    unflushed: RefCell<UnflushedFrames>,
+    /// An append waits for a flush so that its partition can change lanes.
+    lane_change_waits: Cell<bool>,
+}
+
+impl<D: Disk> RelaxedFlusher<D> {
+    pub(super) fn new(
+        env: &Rc<ShardEnv<D>>,
+        clock: &Rc<ShardClock<D>>,
+        table: &Rc<PartitionTable<D>>,
+        progress: &Rc<PerLane<LaneProgress>>,
+        frames: &Rc<PerLane<OpenFrame<D::Buf>>>,
+        files: &Rc<JournalFiles<D>>,
+        rotator: &Rc<JournalRotator<D>>,
+    ) -> Rc<Self> {
+        Rc::new(RelaxedFlusher {
+            env: Rc::clone(env),
+            clock: Rc::clone(clock),
+            table: Rc::clone(table),
+            progress: Rc::clone(progress),
+            frames: Rc::clone(frames),
+            files: Rc::clone(files),
+            rotator: Rc::clone(rotator),
+            unflushed: RefCell::default(),
+            lane_change_waits: Cell::new(false),
+        })
+    }
+
     /// Returns the lane for a partition's next batch, or `None` while its entries in the other lane await a flush. The
     /// caller must then apply backpressure.
     pub(in crate::shard) fn enter_lane(
@@ -45,7 +89,7 @@ impl<D: Disk> Journal<D> {
         let last = partition.log_end_frame;
         let is_flushed =
             partition.lane == Lane::Durable || planted(Bug::ChangeLaneUnflushed) || self.ensure_flushed(last);
-        if !is_flushed || self.acknowledged(partition.lane) < last {
+        if !is_flushed || self.progress[partition.lane].acknowledged() < last {
             self.lane_change_waits.set(true);
             return None;
         }
@@ -54,7 +98,7 @@ impl<D: Disk> Journal<D> {
         Some(lane)
     }
 
-    /// Lets the appends that [`Journal::enter_lane`] held back retry.
+    /// Lets the appends that [`Self::enter_lane`] held back retry.
     pub(super) fn wake_lane_changes(&self) {
         if self.lane_change_waits.take() {
             self.env.signals.capacity_freed.notify();
@@ -64,54 +108,45 @@ impl<D: Disk> Journal<D> {
     /// Whether the relaxed frames up to `sequence` survive a power loss. If not, this schedules their flush.
     fn ensure_flushed(&self, sequence: u64) -> bool {
         self.request_flush_to(sequence);
-        sequence <= self.flush_mark(Lane::Relaxed) && !self.has_suspect_frames()
+        sequence <= self.progress[Lane::Relaxed].flush_mark() && !self.has_suspect_frames()
     }
 
     /// Schedules a flush of the relaxed lane, including frames that are open or in flight.
     pub(in crate::shard) fn request_flush(&self) {
-        let last = self.state(Lane::Relaxed).last_sequence();
-        self.request_flush_to(last);
+        let is_empty = self.frames[Lane::Relaxed].builder().is_empty();
+        self.request_flush_to(self.progress[Lane::Relaxed].sequence() - u64::from(is_empty));
     }
 
     fn request_flush_to(&self, sequence: u64) {
-        if sequence > self.unflushed.borrow().requested {
-            self.unflushed.borrow_mut().requested = sequence;
-            self.flush_wakeup.notify();
+        if self.unflushed.borrow_mut().request(sequence) {
+            self.env.signals.flush_wakeup.notify();
         }
     }
 
     /// Schedules a flush of the relaxed lane if `flush.ms` has passed. The commit path handles `flush.messages`.
     pub(in crate::shard) fn flush_relaxed_if_due(&self, now: Now) {
-        let Some(since) = self.unflushed.borrow().since else { return };
+        let Some(since) = self.unflushed.borrow().since() else { return };
         let table = self.table.borrow();
         let limit = table.iter().filter(|p| p.settings.is_relaxed()).map(|p| p.settings.flush_ms).min();
         let age = now.mono.since(since).as_millis() as u64;
         if limit.is_some_and(|limit| age >= limit) || buggify(Site::FlushRelaxed) {
-            self.request_flush_to(self.acknowledged(Lane::Relaxed));
+            self.request_flush_to(self.progress[Lane::Relaxed].acknowledged());
         }
     }
 
     /// Records that a relaxed frame of `bytes` has been written to the file with this number.
     pub(in crate::shard) fn note_cached_write(&self, sequence: u64, file: u32, bytes: u64) {
-        let mut unflushed = self.unflushed.borrow_mut();
-        unflushed.written = sequence;
-        unflushed.bytes += bytes;
-        unflushed.since.get_or_insert_with(|| self.clock.now().mono);
-        if planted(Bug::FlushNewestRelaxedFile) {
-            unflushed.files.clear();
-        }
-        if !unflushed.files.contains(&file) {
-            unflushed.files.push(file);
-        }
-        if unflushed.requested >= sequence {
-            self.flush_wakeup.notify();
+        if self.unflushed.borrow_mut().add(sequence, file, bytes, || self.clock.now().mono) {
+            self.env.signals.flush_wakeup.notify();
         }
     }
 
     /// Flushes the relaxed lane up to its written frame `sequence`. Returns early if the lane is marked as failed.
     pub(in crate::shard) async fn flush_relaxed_frame(&self, sequence: u64) -> DiskResult<()> {
         self.request_flush_to(sequence);
-        while self.flush_mark(Lane::Relaxed) < sequence && !self.has_failed(Lane::Relaxed) {
+        while self.progress[Lane::Relaxed].flush_mark() < sequence
+            && !self.progress[Lane::Relaxed].has_failed()
+        {
             self.check_flush_error(Lane::Relaxed)?;
             self.env.signals.files.wait().await;
         }
@@ -120,7 +155,7 @@ impl<D: Disk> Journal<D> {
 
     /// Returns the error of a background flush that no failover has handled yet.
     pub(super) fn check_flush_error(&self, lane: Lane) -> DiskResult<()> {
-        match &self.unflushed.borrow().error {
+        match self.unflushed.borrow().error() {
             Some(error) if lane == Lane::Relaxed => Err(error.clone()),
             _ => Ok(()),
         }
@@ -128,23 +163,24 @@ impl<D: Disk> Journal<D> {
 
     /// Leaves the acknowledged relaxed frames to the next checkpoint, at the start of a failover.
     pub(super) fn suspect_unflushed(&self) {
-        let mut unflushed = self.unflushed.borrow_mut();
-        unflushed.suspect = self.acknowledged(Lane::Relaxed);
-        unflushed.files.clear();
-        unflushed.error = None;
+        self.unflushed.borrow_mut().mark_suspect(self.progress[Lane::Relaxed].acknowledged());
+    }
+
+    /// Forgets all frames, once the relaxed lane is deleted.
+    pub(super) fn reset(&self) {
+        self.unflushed.take();
     }
 
     /// Whether an I/O error may have dropped relaxed frames that no checkpoint covers yet.
-    #[must_use]
-    pub fn has_suspect_frames(&self) -> bool {
-        self.unflushed.borrow().suspect > self.state(Lane::Relaxed).ring.covered()
+    pub(super) fn has_suspect_frames(&self) -> bool {
+        self.unflushed.borrow().suspect() > self.files.ring(Lane::Relaxed).covered()
     }
 
     /// Whether to flush `flushes` files and directories individually instead of syncing the file system. A sync would
     /// also write the relaxed lane's pages, which are otherwise overwritten in the page cache before they reach the disk.
     pub(in crate::shard) fn prefers_individual_flushes(&self, flushes: usize) -> bool {
-        let state = self.state(Lane::Relaxed);
-        let has_recent_pages = self.acknowledged(Lane::Relaxed) > state.flush_mark.max(state.ring.covered());
+        let (progress, covered) = (&self.progress[Lane::Relaxed], self.files.ring(Lane::Relaxed).covered());
+        let has_recent_pages = progress.acknowledged() > progress.flush_mark().max(covered);
         has_recent_pages && flushes <= INDIVIDUAL_FLUSHES_MAX
     }
 
@@ -154,12 +190,12 @@ impl<D: Disk> Journal<D> {
         let worker = async {
             worker.await;
             ended.set(true);
-            self.flush_wakeup.notify();
+            self.env.signals.flush_wakeup.notify();
         };
         let flusher = async {
             while !ended.get() {
                 if !self.flush_next().await {
-                    self.flush_wakeup.wait().await;
+                    self.env.signals.flush_wakeup.wait().await;
                 }
             }
         };
@@ -168,22 +204,19 @@ impl<D: Disk> Journal<D> {
 
     /// Performs one flush. Returns false at once if none is due.
     async fn flush_next(&self) -> bool {
-        if self.has_failed(Lane::Relaxed) || self.unflushed.borrow().error.is_some() {
+        if self.progress[Lane::Relaxed].has_failed() || self.unflushed.borrow().error().is_some() {
             return false;
         }
-        let due = {
-            let unflushed = self.unflushed.borrow();
-            unflushed.requested.min(unflushed.written)
-        };
-        let flushed = if self.state(Lane::Relaxed).deferred_header.is_some() {
-            self.flush_deferred_header().await
-        } else if due > self.flush_mark(Lane::Relaxed) {
+        let due = self.unflushed.borrow().due();
+        let flushed = if self.rotator.has_deferred_header(Lane::Relaxed) {
+            self.rotator.flush_deferred_header().await
+        } else if due > self.progress[Lane::Relaxed].flush_mark() {
             self.flush_written_frames().await
         } else {
             return false;
         };
         if let Err(error) = flushed {
-            self.unflushed.borrow_mut().error = Some(error);
+            self.unflushed.borrow_mut().fail_flush(error);
             self.env.signals.commit_wakeup.notify();
         }
         self.env.signals.files.notify();
@@ -192,20 +225,17 @@ impl<D: Disk> Journal<D> {
     }
 
     async fn flush_written_frames(&self) -> DiskResult<()> {
-        let (written, bytes, files) = {
-            let (state, mut unflushed) = (self.state(Lane::Relaxed), self.unflushed.borrow_mut());
-            let files: SmallVec<[D::File; 4]> =
-                unflushed.files.drain(..).filter_map(|number| state.files.get(&number).cloned()).collect();
-            unflushed.since = None;
-            (unflushed.written, std::mem::take(&mut unflushed.bytes), files)
-        };
+        let mut files: SmallVec<[D::File; 4]> = SmallVec::new();
+        let (written, bytes) = self
+            .unflushed
+            .borrow_mut()
+            .begin_flush(|number| files.extend(self.files.handle_in(Lane::Relaxed, number)));
         for file in &files {
             self.env.disk.flush(file).await?;
         }
         // A failed write may have received this flush's error, and a shutdown may have deleted the lane.
-        if !self.has_failed(Lane::Relaxed) && written < self.sequence(Lane::Relaxed) {
-            let mut state = self.state_mut(Lane::Relaxed);
-            state.flush_mark = state.flush_mark.max(written);
+        if !self.progress[Lane::Relaxed].has_failed() && written < self.progress[Lane::Relaxed].sequence() {
+            self.progress[Lane::Relaxed].raise_flush_mark(written);
         }
         let mut stats = self.env.stats();
         stats.flushes += 1;

@@ -3,7 +3,7 @@
 use base::io::{Disk, DiskResult};
 use base::{Bug, Instant, Site, buggify, planted};
 
-use super::state::{Journal, LaneState};
+use super::state::Journal;
 use crate::journal::{FILE_HEADER_BYTES, JournalLocation, Lane, LogEnd, SealedFrame};
 use crate::shard::context::table::state::Partitions;
 
@@ -21,14 +21,14 @@ impl<D: Disk> Journal<D> {
     pub(in crate::shard) async fn next_frame(&self, lane: Lane) -> DiskResult<Option<PlacedFrame<D>>> {
         loop {
             let wait = self.env.signals.placed.wait();
-            if !self.lanes[lane].placing.replace(true) {
+            if !self.placing[lane].replace(true) {
                 break;
             }
             wait.await;
         }
         let placed = self.place_frame(lane).await;
-        self.lanes[lane].placing.set(false);
-        self.state_mut(lane).placing_since = None;
+        self.placing[lane].set(false);
+        self.placing_since[lane].set(None);
         // The relaxed lane has only one worker.
         if lane == Lane::Durable {
             self.env.signals.placed.notify();
@@ -46,8 +46,8 @@ impl<D: Disk> Journal<D> {
             if self.health.is_closing_offline() {
                 return Ok(false);
             }
-            if !self.has_failed(lane) {
-                self.check_flush_error(lane)?;
+            if !self.progress[lane].has_failed() {
+                self.flusher.check_flush_error(lane)?;
                 let (frame, is_idle) = (self.frame(lane), self.has_no_frames_in_flight(lane));
                 if !frame.is_empty() && (is_idle || frame.bytes() >= self.env.settings().frame_bytes_early) {
                     return Ok(true);
@@ -56,7 +56,7 @@ impl<D: Disk> Journal<D> {
                     return Ok(false);
                 }
             }
-            self.state_mut(lane).placing_since = None;
+            self.placing_since[lane].set(None);
             wait.await;
         }
     }
@@ -70,16 +70,16 @@ impl<D: Disk> Journal<D> {
                 self.env.signals.capacity_freed.notify();
                 return Ok(Some(placed));
             }
-            self.state_mut(lane).placing_since.get_or_insert(now);
-            if self.state(lane).deferred_header.is_some() {
+            self.placing_since[lane].set(self.placing_since[lane].get().or(Some(now)));
+            if self.rotator.has_deferred_header(lane) {
                 wait.await;
                 continue;
             }
             if !self.until_no_frames_in_flight(lane).await {
                 break;
             }
-            if !self.rotate_journal(lane).await? && !self.health.is_closing_offline() {
-                self.state_mut(lane).starved = true;
+            if !self.rotator.rotate_journal(lane).await? && !self.health.is_closing_offline() {
+                self.files.set_starved(lane, true);
                 // Every file holds frames that no checkpoint covers, so wake the checkpointer.
                 self.env.signals.writer_wakeup.notify();
                 wait.await;
@@ -90,12 +90,15 @@ impl<D: Disk> Journal<D> {
 
     fn try_seal(&self, lane: Lane, now: Instant) -> Option<PlacedFrame<D>> {
         let overlaps = !self.has_no_frames_in_flight(lane);
-        let mut state = self.state_mut(lane);
-        state.record_log_ends(lane, &mut self.table.borrow_mut(), &self.env.disk);
+        let disk = &self.env.disk;
+        self.frames[lane].push_log_ends(
+            |slots, ends| self.collect_log_ends(lane, &mut self.table.borrow_mut(), slots, ends),
+            |bytes| disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)),
+        );
         if lane == Lane::Durable && !planted(Bug::OmitRelaxedMark) {
-            state.frame.set_relaxed_mark(self.acknowledged(Lane::Relaxed));
+            self.frame_mut(lane).set_relaxed_mark(self.progress[Lane::Relaxed].acknowledged());
         }
-        let placed = state.seal(now)?;
+        let placed = self.seal(lane, now)?;
         self.env.stats().commits_overlapped += u64::from(overlaps);
         Some(placed)
     }
@@ -115,18 +118,20 @@ impl<D: Disk> Journal<D> {
     }
 
     fn has_no_frames_in_flight(&self, lane: Lane) -> bool {
-        self.acknowledged(lane) + 1 == self.sequence(lane)
+        self.progress[lane].in_flight() == 0
     }
-}
 
-impl<D: Disk> LaneState<D> {
-    /// Adds to the open frame the log end offsets of partitions that appear in the previous frame but not in this one.
+    /// Lists the log end offsets of the partitions that appear in the previous frame (`slots`) but not in the open one.
     /// If the previous frame is corrupted, recovery has no other way to tell which partitions lost records. A partition
     /// in the other lane is left out, because its log end may include batches that are replayed after this frame.
-    fn record_log_ends(&mut self, lane: Lane, table: &mut Partitions<D>, disk: &D) {
-        let mut slots = std::mem::take(&mut self.last_sealed);
-        let mut ends = std::mem::take(&mut self.ends);
-        let sequence = self.sequence;
+    fn collect_log_ends(
+        &self,
+        lane: Lane,
+        table: &mut Partitions<D>,
+        slots: &mut Vec<u32>,
+        ends: &mut Vec<LogEnd>,
+    ) {
+        let sequence = self.progress[lane].sequence();
         for slot in slots.drain(..) {
             let Some(partition) =
                 table.partition(slot).filter(|p| p.lane == lane && p.log_end_frame < sequence)
@@ -136,33 +141,25 @@ impl<D: Disk> LaneState<D> {
             partition.log_end_frame = sequence;
             ends.push(LogEnd::new(partition.key, partition.generation, partition.log_end()));
         }
-        if !ends.is_empty() {
-            let take = |bytes| Some(disk.take(bytes).unwrap_or_else(|| disk.take_beside(bytes)));
-            self.frame.push_log_ends(&ends, take).expect("allocation outside the pool cannot fail");
-            ends.clear();
-        }
-        (self.last_sealed, self.ends) = (slots, ends);
     }
 
     /// Seals the open frame if the active journal file can hold it.
-    fn seal(&mut self, now: Instant) -> Option<PlacedFrame<D>> {
-        if self.ring.has_free() && buggify(Site::JournalFull) {
+    fn seal(&self, lane: Lane, now: Instant) -> Option<PlacedFrame<D>> {
+        let (progress, open) = (&self.progress[lane], &self.frames[lane]);
+        let (sequence, incarnation) = (progress.sequence(), self.rotator.incarnation(lane));
+        if self.files.has_free(lane) && buggify(Site::JournalFull) {
             return None;
         }
-        if self.last_state == self.sequence && !self.allows_state_entries {
+        if open.last_state() == sequence && !self.rotator.allows_state_entries(lane) {
             return None;
         }
-        let (file, at) = self.ring.reserve(self.sequence, self.frame.disk_bytes())?;
-        let handle = self.files.get(&file.number).cloned().expect("the active journal file is open");
-        let spare = self.spare_entries.pop().unwrap_or_default();
-        let flush_mark = if planted(Bug::FlushMarkTooEarly) { self.sequence - 1 } else { self.flush_mark };
-        let frame = self.frame.seal(self.incarnation, self.sequence, flush_mark, spare);
-        debug_assert!(at >= FILE_HEADER_BYTES);
-        self.last_sealed.extend(frame.entries.iter().map(|entry| entry.slot));
-        let sequence = self.sequence;
-        self.sequence += 1;
-        self.sealed.push_back(now);
-        let location = JournalLocation { file: file.number, incarnation: self.incarnation, position: at };
+        let (file, at) = self.files.reserve(lane, sequence, open.builder().disk_bytes())?;
+        let handle = self.files.handle_in(lane, file.number).expect("the active journal file is open");
+        let flush_mark = if planted(Bug::FlushMarkTooEarly) { sequence - 1 } else { progress.flush_mark() };
+        let frame = open.seal(incarnation, sequence, flush_mark);
+        assert!(at >= FILE_HEADER_BYTES, "frame {sequence} overwrites the file header");
+        progress.seal(now);
+        let location = JournalLocation { file: file.number, incarnation, position: at };
         Some(PlacedFrame { sequence, frame, file: handle, location, sealed: now })
     }
 }

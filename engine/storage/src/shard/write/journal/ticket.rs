@@ -1,14 +1,9 @@
 //! Tickets, which let callers wait until an append is durable.
 
-use base::Signal;
-use base::io::Disk;
-
-use super::frame_times::FrameTimes;
-use super::state::Journal;
 use crate::journal::{Lane, PerLane};
 
 /// The journal frames that hold a set of entries: the sequence number of the last one in each lane, or 0 if there is
-/// none. The entries may be acknowledged once [`Journal::durable`] covers their ticket.
+/// none. The entries may be acknowledged once `Journal::durable` covers their ticket.
 ///
 /// Tickets have no order, because the lanes advance independently.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -24,6 +19,11 @@ impl Ticket {
         let mut ticket = Ticket::default();
         ticket.0[lane] = sequence;
         ticket
+    }
+
+    /// The ticket with the given sequence number in each lane.
+    pub(super) fn from_fn(sequence: impl FnMut(Lane) -> u64) -> Ticket {
+        Ticket(PerLane::from_fn(sequence))
     }
 
     /// The sequence number of the last frame in `lane`.
@@ -56,90 +56,3 @@ impl Ticket {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the journal of this core cannot be written")]
 pub struct Offline;
-
-impl<D: Disk> Journal<D> {
-    /// Waits until the last frame is durable.
-    pub(in crate::shard) async fn drain(&self) {
-        loop {
-            let wait = self.env.signals.committed.wait();
-            if self.durable().covers(self.last_ticket()) || self.health.is_offline() {
-                return;
-            }
-            self.env.signals.commit_wakeup.notify();
-            wait.await;
-        }
-    }
-
-    /// Waits until a state entry is durable, even while the shard is offline. Returns false if the shard closes first.
-    pub(in crate::shard) async fn until_state_durable(&self, ticket: Ticket) -> bool {
-        while self.until_durable(ticket).await.is_err() {
-            let ticked = self.env.signals.ticked.wait();
-            if self.health.is_closing() {
-                return false;
-            }
-            ticked.await;
-        }
-        true
-    }
-
-    /// The ticket that covers everything appended so far.
-    #[must_use]
-    pub fn last_ticket(&self) -> Ticket {
-        Ticket(PerLane::from_fn(|lane| self.state(lane).last_sequence()))
-    }
-
-    /// The ticket that covers everything appended to one lane so far.
-    #[must_use]
-    pub fn last_ticket_in(&self, lane: Lane) -> Ticket {
-        Ticket::new(lane, self.state(lane).last_sequence())
-    }
-
-    /// The ticket that covers all entries that may be acknowledged.
-    #[must_use]
-    pub fn durable(&self) -> Ticket {
-        Ticket(PerLane::from_fn(|lane| self.acknowledged(lane)))
-    }
-
-    /// Notified after every group commit, and when the shard goes offline.
-    #[must_use]
-    pub fn durable_signal(&self) -> &Signal {
-        &self.env.signals.committed
-    }
-
-    /// Waits until `ticket` may be acknowledged.
-    ///
-    /// # Errors
-    /// Returns [`Offline`] if the journal cannot be written. The frame may still become durable later.
-    pub async fn until_durable(&self, ticket: Ticket) -> Result<(), Offline> {
-        loop {
-            let wait = self.env.signals.committed.wait();
-            if self.durable().covers(ticket) {
-                return Ok(());
-            }
-            if self.health.is_offline() {
-                return Err(Offline);
-            }
-            wait.await;
-        }
-    }
-
-    /// Waits until `ticket` may be acknowledged, even while the shard is offline. An accepted append is retried until
-    /// it is durable or the process exits.
-    pub async fn until_eventually_durable(&self, ticket: Ticket) {
-        loop {
-            let wait = self.env.signals.committed.wait();
-            if self.durable().covers(ticket) {
-                return;
-            }
-            wait.await;
-        }
-    }
-
-    /// The commit timestamps of a ticket's frame, preferring the durable lane. `None` if the frame is not acknowledged
-    /// yet or is too old to be tracked.
-    #[must_use]
-    pub fn frame_times(&self, ticket: Ticket) -> Option<FrameTimes> {
-        let lane = Ticket::default().lane_behind(ticket)?;
-        self.state(lane).recent.get(ticket.sequence(lane))
-    }
-}

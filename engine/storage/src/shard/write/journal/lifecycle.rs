@@ -1,0 +1,104 @@
+//! The journal's part in startup, checkpoints, failovers and shutdown. Each step changes several of its components.
+
+use base::io::{DirEntry, Disk, DiskError, DiskResult};
+
+use super::state::Journal;
+use super::ticket::Ticket;
+use crate::journal::{LANE_GUARD_NAME, Lane, LanePosition};
+
+impl<D: Disk> Journal<D> {
+    /// Restarts a lane's numbering while none of its files is in use.
+    pub(in crate::shard) fn restart_at(&self, lane: Lane, next_sequence: u64, incarnation: u64) {
+        self.progress[lane].restart_at(next_sequence);
+        self.frames[lane].reset();
+        self.rotator.restart_at(lane, incarnation);
+        self.placing_since[lane].set(None);
+    }
+
+    /// Takes over a file that an earlier run left in the core's directory, if it belongs to the journal.
+    pub(in crate::shard) fn adopt(&self, entry: &DirEntry) {
+        if entry.name.base() == LANE_GUARD_NAME {
+            self.rotator.adopt_guard();
+        }
+        self.files.adopt(entry);
+    }
+
+    /// Records the journal position at the start of a checkpoint, and returns the frames that it will cover.
+    pub(in crate::shard) fn begin_checkpoint(&self) -> Ticket {
+        self.files.mark_checkpoint_start();
+        self.capacity.reset_extents();
+        self.durable()
+    }
+
+    /// What a checkpoint that covers the frames up to `covered` records about `lane`.
+    pub(in crate::shard) fn position(&self, lane: Lane, covered: Ticket) -> LanePosition {
+        LanePosition {
+            included: covered.sequence(lane),
+            next_sequence: self.progress[lane].sequence(),
+            incarnation: self.rotator.incarnation(lane),
+        }
+    }
+
+    /// The position of the relaxed lane, unless it is unused.
+    pub(in crate::shard) fn relaxed_position(&self, covered: Ticket) -> Option<LanePosition> {
+        Some(self.position(Lane::Relaxed, covered)).filter(|position| {
+            position.next_sequence > 1 || position.incarnation > Lane::Relaxed.incarnation_base()
+        })
+    }
+
+    /// Frees the files whose frames are all `covered` by a durable checkpoint.
+    pub(in crate::shard) fn release_checkpointed(&self, covered: Ticket) {
+        for lane in Lane::ALL {
+            self.files.trim(lane, covered.sequence(lane));
+        }
+        self.flusher.wake_lane_changes();
+    }
+
+    /// Marks the active journal file as failed, so that no further frame is acknowledged on it.
+    pub(in crate::shard) fn mark_journal_failed(&self, lane: Lane, error: &DiskError) {
+        if self.progress[lane].fail() && !self.health.has_lost_directory() {
+            tracing::error!(
+                core = self.env.core.0,
+                ?lane,
+                %error,
+                "journal commit failed; rewriting unacknowledged records to another journal file"
+            );
+            self.env.stats().journals_failed += 1;
+        }
+        self.env.signals.committed.notify();
+    }
+
+    /// Stops writing to the active file after an I/O error.
+    pub(in crate::shard) fn fail_active_file(&self, lane: Lane) -> Option<u32> {
+        if lane == Lane::Relaxed {
+            self.flusher.suspect_unflushed();
+        }
+        self.files.fail_active_file(lane)
+    }
+
+    /// Resumes a lane after its failover.
+    pub(in crate::shard) fn clear_failed(&self, lane: Lane) {
+        self.progress[lane].resume();
+        self.env.signals.flush_wakeup.notify();
+    }
+
+    /// Stops acknowledging frames.
+    pub(in crate::shard) fn fail_all_lanes(&self) {
+        for lane in &self.progress.0 {
+            lane.fail();
+        }
+    }
+
+    /// Whether the relaxed lane has left files or checkpoint fields that releases without lanes reject.
+    pub(in crate::shard) fn has_relaxed_files(&self) -> bool {
+        self.rotator.has_guard() || self.relaxed_position(self.durable()).is_some()
+    }
+
+    /// Deletes the relaxed lane at shutdown. Both checkpoints must cover all its frames.
+    pub(in crate::shard) async fn remove_relaxed_files(&self) -> DiskResult<()> {
+        self.rotator.remove_relaxed_files().await?;
+        self.restart_at(Lane::Relaxed, 1, 0);
+        self.flusher.reset();
+        Ok(())
+    }
+}
