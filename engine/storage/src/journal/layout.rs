@@ -528,7 +528,8 @@ pub fn file_number(name: &str) -> Option<u32> {
     Lane::ALL.into_iter().find_map(|lane| {
         let digits = name
             .strip_prefix(file_prefix(lane))
-            .filter(|digits| digits.len() == 8 && name != LANE_GUARD_NAME)?;
+            .filter(|digits| digits.len() == 8 && name != LANE_GUARD_NAME)
+            .filter(|digits| digits.bytes().all(|digit| digit.is_ascii_digit()))?;
         Some(lane.first_file() + digits.parse::<u32>().ok()?)
     })
 }

@@ -176,6 +176,7 @@ fn a_file_header_holds_or_is_none() {
     assert!(FileHeader::read(&block[..16]).is_none());
     assert_eq!(file_number(&file_name(7)), Some(7));
     assert_eq!(file_number("journal-7"), None);
+    assert_eq!(file_number("journal-+0000007"), None);
     assert_eq!(file_number("checkpoint-0"), None);
 }
 

@@ -3,7 +3,7 @@
 use std::cell::{Ref, RefCell, RefMut};
 use std::rc::Rc;
 
-use base::io::{DirEntry, Disk, DiskResult, FileName, IO_BYTES_MAX, Open};
+use base::io::{DirEntry, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
 use rustc_hash::FxHashMap;
 
 use super::progress::LaneProgress;
@@ -99,6 +99,10 @@ impl<D: Disk> JournalFiles<D> {
         };
         let dir = FileName::core_dir(self.env.core);
         let name = dir.join(file_name(number));
+        // A stray file can exhaust the lane's numbers. Recovery would not find a file with a higher one.
+        if Lane::of_file(number) != lane || file_number(name.base()) != Some(number) {
+            return Err(DiskError { op: DiskOp::Open, file: name, fault: DiskFault::TooLarge, errno: 0 });
+        }
         let handle = self.env.disk.open(&name, Open::OrCreate).await?;
         if let Err(error) = self.fill_journal(lane, &handle, &dir, bytes).await {
             self.space.record_if_out_of_space(&error);
