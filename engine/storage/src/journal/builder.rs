@@ -232,6 +232,11 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         slice_range(&self.buffers, tail_before)
             .chain(slice_range(&stamped, own))
             .for_each(|part| extent.put(part));
+        assert_eq!(
+            extent.at + extent.bytes() as u64,
+            place.position + tail_at as u64,
+            "the extent must end at the batch's last whole block"
+        );
 
         self.needs_flush = true;
         self.extent_bytes += shape.middle;
@@ -370,7 +375,9 @@ impl<B: DerefMut<Target = [u8]>> FrameBuilder<B> {
         spare: Vec<FrameEntry>,
     ) -> SealedFrame<B> {
         assert!(!self.is_empty(), "cannot seal an empty frame");
-        assert!(flush_mark < sequence);
+        assert!(flush_mark < sequence, "flush mark {flush_mark} must precede frame {sequence}");
+        assert!(self.bytes <= FRAME_BYTES_MAX, "recovery would reject a frame of {} bytes", self.bytes);
+        assert!(self.needs_flush || self.extents.is_empty(), "a frame with extents must be flushed");
         let payload = (self.bytes - FRAME_HEADER_BYTES) as u32;
         let entries = self.entries.len() as u32 + std::mem::take(&mut self.lists);
         let header = FrameHeader::new(

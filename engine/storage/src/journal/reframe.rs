@@ -46,6 +46,8 @@ pub fn reframe(
         let batch = EntryHeader::batch(&place, bytes as u32);
         put(&mut out, &batch, &[extent.head, &middle, extent.tail]);
     }
+    assert!(rest.is_empty(), "frame {} ends within an entry", old.sequence());
+    assert!(flush_mark < old.sequence(), "flush mark {flush_mark} must precede frame {}", old.sequence());
     let payload = (out.len() - FRAME_HEADER_BYTES) as u32;
     let header = FrameHeader::new(
         incarnation,

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use base::io::BLOCK;
+
 use super::lane::Lane;
 use super::layout::FILE_HEADER_BYTES;
 
@@ -157,6 +159,11 @@ impl JournalRing {
 
     /// Adds a prepared file.
     pub fn add(&mut self, file: JournalFile) {
+        assert!(
+            self.members().all(|member| member.number != file.number),
+            "added journal file {} twice",
+            file.number
+        );
         self.free.push_back(file);
     }
 
@@ -228,7 +235,8 @@ impl JournalRing {
         if active.end + bytes as u64 > active.file.bytes {
             return None;
         }
-        assert!(sequence > active.last_sequence, "frame sequence numbers must increase");
+        assert_eq!(sequence, active.last_sequence + 1, "the frames of a file must be consecutive");
+        assert!(bytes > 0 && bytes.is_multiple_of(BLOCK), "frame {sequence} would share a block");
         let at = active.end;
         active.end += bytes as u64;
         active.last_sequence = sequence;
@@ -253,6 +261,12 @@ impl JournalRing {
         {
             self.sealed.push_back(full);
         }
+        assert!(
+            !self.is_in_use(file.number),
+            "reused journal file {} before a checkpoint covered it",
+            file.number
+        );
+        debug_assert!(!self.held.contains_key(&file.number), "reused held journal file {}", file.number);
         let (last_sequence, end) = (first_sequence - 1, FILE_HEADER_BYTES);
         self.active = Some(UsedFile { file, last_sequence, end, covered: 0 });
         Some(file)
@@ -313,6 +327,13 @@ impl JournalRing {
 
     /// Removes and returns the failed files that can be deleted.
     pub fn take_deletable(&mut self) -> Vec<JournalFile> {
+        for file in &self.deletable {
+            assert!(
+                !self.is_in_use(file.number),
+                "deleting journal file {} before a checkpoint covered it",
+                file.number
+            );
+        }
         std::mem::take(&mut self.deletable)
     }
 

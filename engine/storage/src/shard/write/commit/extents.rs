@@ -14,7 +14,7 @@
 use std::cell::{Cell, OnceCell};
 
 use base::PartitionKey;
-use base::io::{Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
+use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, IO_BYTES_MAX, Open};
 use futures_util::future::join_all;
 use smallvec::SmallVec;
 
@@ -72,6 +72,10 @@ impl<D: Disk> Committer<D> {
         let mut table = self.table.borrow_mut();
         let place = |extent: Extent<D::Buf>| {
             let end = extent.at + extent.bytes() as u64;
+            assert!(
+                extent.at.is_multiple_of(BLOCK as u64) && end.is_multiple_of(BLOCK as u64),
+                "an extent must not share a block with the segment writer"
+            );
             ExtentWrite {
                 slot: extent.slot,
                 file: OnceCell::new(),

@@ -63,6 +63,11 @@ impl<D: Disk> Committer<D> {
     /// Persists a frame and acknowledges it in sequence order.
     async fn commit(&self, lane: Lane, placed: PlacedFrame<D>) {
         let PlacedFrame { sequence, frame, file, location, sealed } = placed;
+        assert!(
+            self.journal.progress[lane].in_flight() <= FRAMES_IN_FLIGHT as u64,
+            "too many frames in flight"
+        );
+        assert!(lane == Lane::Durable || frame.extents.is_empty(), "the relaxed lane writes no extents");
         let mut chunks: SmallVec<[D::Chunk; 8]> = SmallVec::new();
         for (buffer, bytes) in frame.buffers {
             chunks.push(self.env.disk.seal(buffer, bytes));
@@ -90,7 +95,17 @@ impl<D: Disk> Committer<D> {
             Lane::Relaxed => self.persist_relaxed(&flight, &file, location, frame.needs_flush).await,
         };
         match persisted {
-            Ok(Some(times)) => self.journal.acknowledge(&times, flight),
+            Ok(Some(times)) => {
+                assert!(
+                    times.flushed || !frame.needs_flush,
+                    "acknowledged frame {sequence} without its flush"
+                );
+                assert!(
+                    !self.journal.progress[lane].has_failed() || planted(Bug::AcknowledgeOutOfOrder),
+                    "acknowledged frame {sequence} in a failed journal file"
+                );
+                self.journal.acknowledge(&times, flight);
+            }
             Ok(None) => self.park(flight).await,
             Err(error) => {
                 self.journal.mark_journal_failed(lane, &error);
@@ -148,6 +163,10 @@ impl<D: Disk> Committer<D> {
         let (written, extents) = join(journal_write, self.write_extents(&flight.extents, true)).await;
         extents?;
         let written = written?;
+        assert!(
+            flight.extents.iter().all(|extent| !extent.failed.get()),
+            "an extent failed without an error"
+        );
         if shares_flush {
             disk.flush_with(file, &flight.overwritten())
                 .await

@@ -32,6 +32,9 @@ impl<D: Disk> Committer<D> {
     /// Sets an in-flight frame aside for rewriting. The worker that parks the last frame performs the failover.
     pub(super) async fn park(&self, flight: InFlightFrame<D>) {
         let lane = flight.lane;
+        let progress = &self.journal.progress[lane];
+        assert!(progress.has_failed(), "parked frame {} without a failover", flight.sequence);
+        assert!(flight.sequence > progress.acknowledged(), "parked acknowledged frame {}", flight.sequence);
         self.state.borrow_mut().parked[lane].push(InFlightFrame { location: None, ..flight });
         self.env.signals.committed.notify();
         self.relocate_if_all_parked(lane).await;
@@ -94,6 +97,11 @@ impl<D: Disk> Committer<D> {
         let bytes = {
             let mut state = self.state.borrow_mut();
             state.parked[lane].sort_by_key(|flight| flight.sequence);
+            let in_flight = first..self.journal.progress[lane].sequence();
+            assert!(
+                state.parked[lane].iter().map(|flight| flight.sequence).eq(in_flight),
+                "every frame in flight must be parked"
+            );
             state.parked[lane].iter().map(|flight| flight.reframed(1, 0).len()).sum()
         };
         let file = self.journal.rotator.fresh_journal(lane, first, bytes).await?;
@@ -128,6 +136,7 @@ impl<D: Disk> Committer<D> {
         let durable = self.env.disk.now();
         let parked = std::mem::take(&mut self.state.borrow_mut().parked[lane]);
         for flight in parked {
+            assert!(flight.location.is_none(), "frame {} still points into the failed file", flight.sequence);
             self.journal.acknowledge(&flight.times(durable, durable, true), flight);
         }
         Ok(())

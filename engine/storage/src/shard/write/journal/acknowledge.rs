@@ -27,6 +27,7 @@ impl<D: Disk> Journal<D> {
 
     /// Makes a durable frame's batches visible, then wakes the waiting tasks.
     pub(in crate::shard) fn acknowledge(&self, times: &FrameTimes, flight: InFlightFrame<D>) {
+        assert_eq!(times.ticket, flight.sequence, "the timestamps belong to another frame");
         let (lane, commit) = (flight.lane, self.commits.get() + 1);
         self.commits.set(commit);
         {
@@ -77,6 +78,7 @@ impl<D: Disk> Journal<D> {
         flight: &InFlightFrame<D>,
     ) -> bool {
         let Some(partition) = table.partition(entry.slot) else { return false };
+        assert!(entry.bytes > 0 || flight.lane == Lane::Durable, "only the durable lane may delete records");
         if entry.bytes == 0 {
             partition.offsets.raise_log_start(entry.base_offset);
             return false;

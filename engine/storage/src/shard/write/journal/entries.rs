@@ -14,7 +14,7 @@ use crate::partition::hosted::Partition;
 use crate::partition::stored::PartitionState;
 use crate::shard::context::table::state::Partitions;
 use crate::shard::replication::quiesce_error::QuiesceError;
-use crate::shard::write::checkpoint::format::encode_state;
+use crate::shard::write::checkpoint::format::{decode_state, encode_state};
 
 impl<D: Disk> Journal<D> {
     /// Adds a partition's full state to the open frame, waiting under backpressure as long as `is_current` holds.
@@ -34,6 +34,7 @@ impl<D: Disk> Journal<D> {
             stored.key,
             payload.len()
         );
+        debug_assert!(decode_state(&payload).is_some(), "recovery cannot decode the state of {}", stored.key);
         loop {
             if self.health.is_offline() || self.health.is_draining() {
                 return Err(QuiesceError::Offline);

@@ -233,11 +233,13 @@ impl<D: Disk> JournalFiles<D> {
 
     /// Marks the active file for deletion instead of reuse, because a timed-out write may still reach it.
     pub(in crate::shard) fn discard_active_file(&self, lane: Lane) {
+        assert!(self.progress[lane].has_failed(), "the active file may hold acknowledged frames");
         self.state_mut(lane).ring.discard_active();
     }
 
     /// Makes the active file available for another attempt.
     pub(in crate::shard) fn free_active_file(&self, lane: Lane) {
+        assert!(self.progress[lane].has_failed(), "the active file may hold acknowledged frames");
         self.state_mut(lane).ring.free_active();
     }
 

@@ -112,6 +112,7 @@ impl<D: Disk> JournalRotator<D> {
 
     /// Continues the lane's incarnations after `incarnation`, while it has no active file.
     pub(super) fn restart_at(&self, lane: Lane, incarnation: u64) {
+        assert!(self.files.active_file(lane).is_none(), "renumbered a lane that has an active file");
         self.incarnations[lane].set(incarnation.max(lane.incarnation_base()));
         self.allows_state_entries[lane].set(false);
         self.forget_deferred_header(lane);
@@ -124,6 +125,8 @@ impl<D: Disk> JournalRotator<D> {
             self.files.prepare_journal(lane, self.env.settings().journal_bytes_first).await?;
         }
         let progress = &self.progress[lane];
+        assert_eq!(progress.in_flight(), 0, "switched journal files with frames in flight");
+        assert!(!self.has_deferred_header(lane), "at most one header may await its flush");
         let (first, bytes) = (progress.sequence(), self.frames[lane].builder().disk_bytes());
         let last = self.files.active_file(lane);
         let Some(file) = self.files.advance(lane, first, bytes) else { return Ok(false) };
@@ -148,6 +151,7 @@ impl<D: Disk> JournalRotator<D> {
         first: u64,
         bytes: usize,
     ) -> DiskResult<D::File> {
+        assert!(self.progress[lane].has_failed(), "only a failover may supersede frames in flight");
         loop {
             let file = self.files.advance(lane, first, bytes);
             match file {
@@ -164,6 +168,7 @@ impl<D: Disk> JournalRotator<D> {
 
     /// Lists the lane's active file in the inventory, once its header is durable.
     pub(in crate::shard) async fn list_active_file(&self, lane: Lane) {
+        assert!(!self.has_deferred_header(lane), "listed a journal file whose header may be lost");
         self.inventory.list_active_file(lane, self.incarnation(lane)).await;
     }
 
@@ -222,6 +227,12 @@ impl<D: Disk> JournalRotator<D> {
     async fn new_header(&self, file: JournalFile, first: u64) -> DiskResult<(D::File, D::Chunk)> {
         let header = {
             let lane = file.lane();
+            // The header invalidates the frames from `first` on in all earlier files.
+            assert!(
+                first > self.progress[lane].acknowledged(),
+                "header supersedes acknowledged frame {first}"
+            );
+            assert!(lane == Lane::Durable || self.has_guard(), "the guard file must precede relaxed frames");
             let mut highest = self.incarnation(lane);
             if lane == Lane::Relaxed && highest <= Lane::Relaxed.incarnation_base() {
                 highest = first_relaxed_incarnation(self.incarnation(Lane::Durable));

@@ -1,6 +1,7 @@
 //! The journal's part in startup, checkpoints, failovers and shutdown. Each step changes several of its components.
 
 use base::io::{DirEntry, Disk, DiskError, DiskResult};
+use base::{Bug, planted};
 
 use super::state::Journal;
 use super::ticket::Ticket;
@@ -48,6 +49,11 @@ impl<D: Disk> Journal<D> {
 
     /// Frees the files whose frames are all `covered` by a durable checkpoint.
     pub(in crate::shard) fn release_checkpointed(&self, covered: Ticket) {
+        // A shutdown may renumber the relaxed lane while a checkpoint is being written.
+        assert!(
+            self.durable().covers(covered) || self.health.is_closing() || planted(Bug::TrimTooSoon),
+            "released unacknowledged frames: {covered:?}"
+        );
         for lane in Lane::ALL {
             self.files.trim(lane, covered.sequence(lane));
         }
@@ -70,6 +76,7 @@ impl<D: Disk> Journal<D> {
 
     /// Stops writing to the active file after an I/O error.
     pub(in crate::shard) fn fail_active_file(&self, lane: Lane) -> Option<u32> {
+        assert!(self.progress[lane].has_failed(), "began a failover while the lane accepts frames");
         if lane == Lane::Relaxed {
             self.flusher.suspect_unflushed();
         }
@@ -96,6 +103,11 @@ impl<D: Disk> Journal<D> {
 
     /// Deletes the relaxed lane at shutdown. Both checkpoints must cover all its frames.
     pub(in crate::shard) async fn remove_relaxed_files(&self) -> DiskResult<()> {
+        assert!(self.health.is_closing(), "deleted the relaxed lane of a running shard");
+        assert!(
+            self.files.ring(Lane::Relaxed).covered() >= self.progress[Lane::Relaxed].acknowledged(),
+            "deleted relaxed frames that no checkpoint covers"
+        );
         self.rotator.remove_relaxed_files().await?;
         self.restart_at(Lane::Relaxed, 1, 0);
         self.flusher.reset();

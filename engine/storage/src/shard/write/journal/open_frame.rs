@@ -78,6 +78,8 @@ impl<B: DerefMut<Target = [u8]>> OpenFrame<B> {
 
     /// Finishes the frame and opens an empty one.
     pub(super) fn seal(&self, incarnation: u64, sequence: u64, flush_mark: u64) -> SealedFrame<B> {
+        assert!(self.last_sealed.borrow().is_empty(), "frame {sequence} lacks the previous frame's log ends");
+        assert!(self.last_state() <= sequence, "a state entry was promised to a frame after {sequence}");
         let spare = self.spare_entries.borrow_mut().pop().unwrap_or_default();
         let frame = self.builder_mut().seal(incarnation, sequence, flush_mark, spare);
         self.last_sealed.borrow_mut().extend(frame.entries.iter().map(|entry| entry.slot));
@@ -95,6 +97,7 @@ impl<B: DerefMut<Target = [u8]>> OpenFrame<B> {
 
     /// Forgets all earlier frames, when the lane's numbering restarts.
     pub(super) fn reset(&self) {
+        assert!(self.builder().is_empty(), "discarded an open frame with entries");
         self.builder.take();
         self.last_state.set(0);
         self.last_sealed.take();

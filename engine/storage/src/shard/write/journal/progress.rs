@@ -73,24 +73,32 @@ impl LaneProgress {
 
     /// Puts the open frame in flight.
     pub(super) fn seal(&self, now: Instant) {
+        assert!(!self.has_failed(), "sealed a frame in a failed journal file");
         self.sequence.set(self.sequence() + 1);
         self.sealed.borrow_mut().push_back(now);
+        self.check();
     }
 
     /// Acknowledges the oldest frame in flight.
     pub(super) fn acknowledge(&self, times: &FrameTimes) {
         let sequence = times.ticket;
+        assert!(sequence < self.sequence(), "acknowledged frame {sequence} before it was sealed");
+        assert_eq!(sequence, self.acknowledged() + 1, "frames are acknowledged in sequence order");
+        assert!(self.flush_mark() <= sequence, "the flush mark has passed unacknowledged frame {sequence}");
         if times.flushed {
             self.flush_mark.set(sequence);
         }
         self.recent.borrow_mut().note(*times);
         self.sealed.borrow_mut().pop_front();
         self.acknowledged.set(sequence);
+        self.check();
     }
 
     /// Records that a background flush has covered the frames up to `sequence`.
     pub(super) fn raise_flush_mark(&self, sequence: u64) {
+        assert!(!self.has_failed(), "a flush of a failed journal file proves nothing");
         self.flush_mark.set(self.flush_mark().max(sequence));
+        self.check();
     }
 
     /// Stops the lane until [`LaneProgress::resume`]. Returns false if it had already failed.
@@ -100,11 +108,14 @@ impl LaneProgress {
 
     /// Ends a failover.
     pub(super) fn resume(&self) {
+        assert!(self.has_failed(), "resumed a lane that has not failed");
+        assert_eq!(self.in_flight(), 0, "a failover must rewrite every frame in flight");
         self.failed.set(false);
     }
 
     /// Continues the numbering at `next_sequence`.
     pub(super) fn restart_at(&self, next_sequence: u64) {
+        assert_eq!(self.in_flight(), 0, "renumbered a lane with frames in flight");
         self.sequence.set(next_sequence);
         self.acknowledged.set(next_sequence - 1);
         self.flush_mark.set(next_sequence - 1);
@@ -121,6 +132,7 @@ impl LaneProgress {
             self.lane == Lane::Relaxed || flushed == acknowledged,
             "durable frame {acknowledged} is not flushed"
         );
+        assert_eq!(self.sealed.borrow().len() as u64, self.in_flight(), "lost track of a frame in flight");
     }
 }
 
@@ -166,5 +178,17 @@ mod tests {
         assert!(progress.fail() && !progress.fail());
         progress.resume();
         assert!(!progress.has_failed());
+    }
+
+    #[test]
+    #[should_panic(expected = "sequence order")]
+    fn acknowledging_out_of_order_panics() {
+        two_in_flight(Lane::Durable).acknowledge(&times(11, true));
+    }
+
+    #[test]
+    #[should_panic(expected = "is not flushed")]
+    fn acknowledging_an_unflushed_durable_frame_panics() {
+        two_in_flight(Lane::Durable).acknowledge(&times(10, false));
     }
 }

@@ -136,6 +136,11 @@ impl<D: Disk> RelaxedFlusher<D> {
 
     /// Records that a relaxed frame of `bytes` has been written to the file with this number.
     pub(in crate::shard) fn note_cached_write(&self, sequence: u64, file: u32, bytes: u64) {
+        assert_eq!(
+            sequence,
+            self.progress[Lane::Relaxed].acknowledged() + 1,
+            "relaxed frames are written singly"
+        );
         if self.unflushed.borrow_mut().add(sequence, file, bytes, || self.clock.now().mono) {
             self.env.signals.flush_wakeup.notify();
         }
@@ -143,6 +148,10 @@ impl<D: Disk> RelaxedFlusher<D> {
 
     /// Flushes the relaxed lane up to its written frame `sequence`. Returns early if the lane is marked as failed.
     pub(in crate::shard) async fn flush_relaxed_frame(&self, sequence: u64) -> DiskResult<()> {
+        assert!(
+            sequence < self.progress[Lane::Relaxed].sequence(),
+            "waiting to flush unsealed frame {sequence}"
+        );
         self.request_flush_to(sequence);
         while self.progress[Lane::Relaxed].flush_mark() < sequence
             && !self.progress[Lane::Relaxed].has_failed()
@@ -225,6 +234,7 @@ impl<D: Disk> RelaxedFlusher<D> {
     }
 
     async fn flush_written_frames(&self) -> DiskResult<()> {
+        assert!(!self.rotator.has_deferred_header(Lane::Relaxed), "flushed frames before their file header");
         let mut files: SmallVec<[D::File; 4]> = SmallVec::new();
         let (written, bytes) = self
             .unflushed

@@ -145,6 +145,7 @@ impl<D: Disk> Journal<D> {
 
     /// Seals the open frame if the active journal file can hold it.
     fn seal(&self, lane: Lane, now: Instant) -> Option<PlacedFrame<D>> {
+        assert!(self.placing[lane].get(), "sealed a frame without the placing lock");
         let (progress, open) = (&self.progress[lane], &self.frames[lane]);
         let (sequence, incarnation) = (progress.sequence(), self.rotator.incarnation(lane));
         if self.files.has_free(lane) && buggify(Site::JournalFull) {
@@ -158,6 +159,7 @@ impl<D: Disk> Journal<D> {
         let flush_mark = if planted(Bug::FlushMarkTooEarly) { sequence - 1 } else { progress.flush_mark() };
         let frame = open.seal(incarnation, sequence, flush_mark);
         assert!(at >= FILE_HEADER_BYTES, "frame {sequence} overwrites the file header");
+        assert!(at + frame.disk_bytes as u64 <= file.bytes, "frame {sequence} overruns its journal file");
         progress.seal(now);
         let location = JournalLocation { file: file.number, incarnation, position: at };
         Some(PlacedFrame { sequence, frame, file: handle, location, sealed: now })

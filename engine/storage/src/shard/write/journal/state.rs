@@ -138,5 +138,7 @@ impl<D: Disk> Journal<D> {
     /// Asserts the invariants that hold at every await point.
     pub(in crate::shard) fn check(&self) {
         self.progress.0.iter().for_each(LaneProgress::check);
+        assert!(self.progress[Lane::Relaxed].in_flight() <= 1, "relaxed frames are written singly");
+        assert_eq!(self.frames[Lane::Relaxed].last_state(), 0, "state entries belong in the durable lane");
     }
 }

@@ -58,6 +58,7 @@ impl UnflushedFrames {
         bytes: u64,
         now: impl FnOnce() -> Instant,
     ) -> bool {
+        assert!(sequence > self.written, "relaxed frame {sequence} was written out of order");
         self.written = sequence;
         self.bytes += bytes;
         self.since.get_or_insert_with(now);
@@ -73,6 +74,7 @@ impl UnflushedFrames {
     /// Starts a flush. Calls `on_file` for each file to flush, and returns the last frame and the number of bytes that
     /// the flush covers.
     pub(super) fn begin_flush(&mut self, on_file: impl FnMut(u32)) -> (u64, u64) {
+        assert!(self.error.is_none(), "a flush after a failed flush proves nothing");
         self.files.drain(..).for_each(on_file);
         self.since = None;
         (self.written, std::mem::take(&mut self.bytes))
