@@ -168,6 +168,11 @@ impl<D: Disk> Truncator<D> {
             state.producers = self.producers_below(&state, to).await?;
         }
         self.truncate_state(&mut state, to, retained);
+        assert_eq!(state.segments.end(), to, "{key}: truncated to the wrong offset");
+        assert!(
+            state.segments.iter().all(|segment| segment.base < to || segment.bytes == 0),
+            "{key}: truncation would delete a retained segment"
+        );
         self.install_partition_state(slot, state, epoch, |base| base >= to).await?;
         tracing::info!(topic = %self.env.topic_name(key), partition = %key, end = to.0, epoch = epoch.0, "truncated the log");
         Ok(())
@@ -232,6 +237,7 @@ impl<D: Disk> Truncator<D> {
                 true => state.segments.cut(at, None, now),
                 false => state.segments.skip_to(at, now),
             }
+            assert_eq!(state.segments.end(), at, "{key}: restarted the log at the wrong offset");
             (state.log_start, state.quarantined) = (at, false);
             (state.epochs, state.producers, state.corrupt_ranges) = Default::default();
             state.aborted = Default::default();
@@ -260,6 +266,12 @@ impl<D: Disk> Truncator<D> {
         is_obsolete: impl Fn(Offset) -> bool,
     ) -> Result<(), TruncateError> {
         let (key, now) = (state.key, self.clock.now());
+        assert!(state.log_start <= state.segments.end(), "{key}: the new log starts after its end");
+        assert_eq!(
+            state.index.base(),
+            state.segments.active().base,
+            "{key}: the index is of another segment"
+        );
         // Recheck the epoch: a leader elected in the meantime may depend on the records being truncated.
         let is_current = |partition: &Partition<D>| partition.leader_epoch == epoch;
         let apply = |table: &mut Partitions<D>| self.replace_partition_state(table, slot, state.clone(), now);
@@ -277,6 +289,10 @@ impl<D: Disk> Truncator<D> {
         if !self.journal.until_state_durable(ticket).await {
             return Err(TruncateError::Offline);
         }
+        assert!(
+            self.journal.durable().covers(ticket),
+            "{key}: deleting segments before the state is durable"
+        );
         let removed = self.remove_segments(key, is_obsolete).await;
         self.files.forget_all(key);
         if let Err(error) = removed {
@@ -322,6 +338,7 @@ impl<D: Disk> Truncator<D> {
     /// Rolls the segments, indexes and leader epochs in `state` back to offset `to`.
     fn truncate_state(&self, state: &mut PartitionState, to: Offset, retained: Option<RetainedSegment>) {
         let now = self.clock.now();
+        assert!(state.log_start <= to, "{}: truncating below the log start offset", state.key);
         state.generation += u32::from(!planted(Bug::CutWithoutGeneration));
         state.segments.cut(to, retained.as_ref().map(|retained| (&retained.index, retained.bytes)), now);
         state.epochs.truncate_from_end(to);

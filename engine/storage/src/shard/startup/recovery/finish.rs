@@ -99,6 +99,7 @@ impl<D: Disk> Recovery<D> {
         }
         let skips = self.has_abandoned_frames || !self.corrupt_files.is_empty();
         let positions = PerLane::from_fn(|lane| self.numbering[lane].restart(skips));
+        assert!(positions[Lane::Durable].is_some(), "the durable lane would restart at its first frame");
         self.shards.values().for_each(|shard| restart_lanes(shard, positions));
         let moved = !leaving.is_empty();
         self.checkpoint_all(&leaving).await?;
@@ -115,6 +116,13 @@ impl<D: Disk> Recovery<D> {
         }
         if moved {
             self.checkpoint_all(&FxHashMap::default()).await?;
+        }
+        // The remaining steps remove files that the old checkpoints depend on.
+        for (core, shard) in &self.shards {
+            let old = self.old_checkpoints.get(core).map_or(0, |checkpoint| checkpoint.generation);
+            let written = shard.inner.checkpointer.generation().wrapping_sub(old);
+            let needed = if self.swaps.is_empty() && self.corrupt_files.is_empty() && !moved { 1 } else { 2 };
+            assert!(written >= needed, "core {} wrote {written} of {needed} checkpoints", core.0);
         }
         for file in &self.swaps {
             self.disk.remove(file).await?;

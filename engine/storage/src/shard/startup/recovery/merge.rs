@@ -65,7 +65,10 @@ impl<D: Disk> JournalReader<D> {
             Some(step) if mark.is_none_or(|mark| step.sequence() <= mark) => Lane::Relaxed,
             _ => Lane::Durable,
         };
-        let Some(step) = self.pending[lane].take() else { return Ok(None) };
+        let Some(step) = self.pending[lane].take() else {
+            assert!(self.pending.0.iter().all(Option::is_none), "replay ended before the last frame");
+            return Ok(None);
+        };
         Ok(Some((lane, self.lanes[lane].frame_of(step).await?)))
     }
 

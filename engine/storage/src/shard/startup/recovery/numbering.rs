@@ -47,6 +47,7 @@ impl LaneNumbering {
 
     /// Accounts for the replay of one core's lane.
     pub(super) fn record(&mut self, end: &ReplayEnd) {
+        assert!(end.sequence_reached <= end.sequence_max, "a replayed sequence number would be reused");
         self.is_used |= end.frames_max > 0 || end.sequence_max > 0;
         self.sequence_max = self.sequence_max.max(end.sequence_max);
         self.sequence_reached = self.sequence_reached.min(end.sequence_reached);
@@ -66,6 +67,7 @@ impl LaneNumbering {
     /// sequence number is known.
     pub(super) fn restart(&self, skips_file: bool) -> Option<LanePosition> {
         let included = self.sequence_max + if skips_file { self.frames_max } else { 0 };
+        assert!(self.is_used || self.sequence_max == 0, "a lane with frames needs a position");
         // Skip one incarnation, because frames whose file header was never flushed may still carry it.
         let incarnation = next_incarnation(self.incarnation_max, 0);
         self.is_used.then_some(LanePosition { included, next_sequence: included + 1, incarnation })

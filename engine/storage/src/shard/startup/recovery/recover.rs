@@ -84,6 +84,7 @@ pub async fn recover<D: Disk>(
         Recovery::assemble(disk, own, strays, [(core, read)].into(), [core], policy, now).await?;
     recovery.run(policy, &incomplete).await?;
     let shard = recovery.shards.remove(&core).expect("recovery creates a shard for this core");
+    assert!(recovery.shards.is_empty(), "core {} recovered another core's shard", core.0);
     Ok((shard, recovery.report))
 }
 
@@ -226,6 +227,10 @@ impl<D: Disk> Recovery<D> {
         while let Some((lane, frame)) = reader.next().await? {
             match frame {
                 ReadFrame::Frame { sequence, view, bytes, is_flushed: proven } => {
+                    assert!(
+                        sequence > included[lane],
+                        "replayed frame {sequence}, which the checkpoint covers"
+                    );
                     let origin = FrameOrigin { core, lane, sequence };
                     self.report.frames += 1;
                     let chunks = self.buffer_frame(bytes, proven).await?;

@@ -339,6 +339,7 @@ impl<D: Disk> FrameReader<D> {
             ScanStep::Unflushed(sequence) => return Ok(ReadFrame::Unflushed { sequence }),
             ScanStep::Frame(sequence) => sequence,
         };
+        assert!(sequence <= self.end.sequence_reached, "returned frame {sequence} before reading it");
         let incarnation = self.files.front().expect("the first file contains the frame").header.incarnation();
         let view =
             FrameView::verify(&self.scratch, incarnation, sequence).expect("advance verified the frame");

@@ -105,6 +105,7 @@ impl<D: Disk> Recovery<D> {
         let (mut checkpoints, mut coverage, mut passed_over) = (BTreeMap::new(), BTreeMap::new(), 0);
         let (mut losses, mut inventories) = (BTreeMap::new(), BTreeMap::new());
         for (core, newest) in old {
+            assert!(newest.is_durable(), "recovering core {} from an unflushed checkpoint", core.0);
             inventories.extend(ShardInventory::read(disk, core).await?.map(|inventory| (core, inventory)));
             losses.extend(newest.loss.map(|loss| (core, loss)));
             passed_over += u64::from(newest.other_unreadable);

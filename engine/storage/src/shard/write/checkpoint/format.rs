@@ -118,6 +118,7 @@ impl PartitionState {
         if self.cleaned > Offset::ZERO {
             out.extend(self.cleaned.0.to_be_bytes());
         }
+        assert!(self.open.len() < BLOCK, "{}: the open block has {} bytes", self.key, self.open.len());
         out.extend((self.open.len() as u16).to_be_bytes());
         out.extend(&self.open);
         self.segments.encode(out);
@@ -307,6 +308,7 @@ pub(crate) fn seal(out: &mut [u8], head: &CheckpointHeader, partitions: u32) -> 
     if out.len() as u64 > CHECKPOINT_BYTES_MAX {
         return false;
     }
+    assert!(is_supported_version(out), "the checkpoint has no header");
     let body_bytes = (out.len() - HEADER_BYTES) as u64;
     let (header, body) = out.split_at_mut(HEADER_BYTES);
     header[8..16].copy_from_slice(&head.generation.to_be_bytes());

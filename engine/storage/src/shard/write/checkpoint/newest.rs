@@ -29,6 +29,11 @@ pub(crate) struct NewestCheckpoint {
 }
 
 impl NewestCheckpoint {
+    /// Whether the checkpoint, if there is one, is known to survive a power loss.
+    pub(crate) fn is_durable(&self) -> bool {
+        self.unflushed.is_none()
+    }
+
     /// The previous process may have been killed before flushing this checkpoint, or its flush may have failed. The
     /// next checkpoint overwrites the other file, so a power loss could otherwise destroy both.
     pub(crate) async fn make_durable<D: Disk>(&mut self, disk: &D, core: CoreId) -> DiskResult<()> {

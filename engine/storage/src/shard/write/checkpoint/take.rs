@@ -13,7 +13,7 @@ use std::time::Duration;
 use base::io::{BLOCK, Disk, DiskError, DiskFault, DiskOp, DiskResult, FileName, Open};
 use base::{Bug, Instant, Site, buggify, planted};
 
-use super::format::{CheckpointHeader, add, add_journal_section, begin, file_name, seal};
+use super::format::{CheckpointHeader, add, add_journal_section, begin, claimed_bytes, file_name, seal};
 use super::high_watermarks;
 use super::state::{CheckpointSlot, Checkpointer};
 use crate::journal::{Lane, LanePosition};
@@ -95,6 +95,7 @@ impl<D: Disk> Checkpointer<D> {
     }
 
     async fn take_checkpoint_locked(&self) -> DiskResult<bool> {
+        assert!(self.checkpointing.get(), "took a checkpoint without the lock");
         let covered = self.journal.begin_checkpoint();
         if !self.force_writes(self.journal.commits()).await? {
             return Ok(false);
@@ -130,6 +131,11 @@ impl<D: Disk> Checkpointer<D> {
     async fn finish_checkpoint(&self, mut out: Vec<u8>, partitions: u32, covered: Ticket) -> DiskResult<()> {
         let LanePosition { included, next_sequence, incarnation } =
             self.journal.position(Lane::Durable, covered);
+        assert!(included < next_sequence, "the checkpoint covers unsealed frame {included}");
+        assert!(
+            included <= self.journal.progress[Lane::Durable].flush_mark(),
+            "the checkpoint covers unflushed frame {included}"
+        );
         let head = CheckpointHeader {
             core: self.env.core,
             generation: self.generation() + 1,
@@ -162,6 +168,11 @@ impl<D: Disk> Checkpointer<D> {
         self.write_checkpoint_file(head.generation, &out).await?;
         {
             let mut state = self.state.borrow_mut();
+            assert_eq!(state.generation + 1, head.generation, "two checkpoints were written concurrently");
+            assert!(
+                state.slots[(head.generation % 2) as usize].dir_synced,
+                "the checkpoint's name is not durable"
+            );
             state.generation = head.generation;
             state.buffer = out;
             self.journal.release_checkpointed(if planted(Bug::TrimTooSoon) { Ticket::MAX } else { covered });
@@ -181,6 +192,11 @@ impl<D: Disk> Checkpointer<D> {
     /// Durably writes a checkpoint to the older of the two files. If an earlier write to that file timed out, the file
     /// is unlinked and recreated first, so that the delayed write cannot corrupt the new checkpoint.
     async fn write_checkpoint_file(&self, generation: u64, bytes: &[u8]) -> DiskResult<()> {
+        assert_ne!(generation % 2, self.generation() % 2, "overwriting the newest checkpoint");
+        assert!(
+            claimed_bytes(bytes).is_some_and(|claimed| claimed <= bytes.len() as u64),
+            "the checkpoint is shorter than its header claims"
+        );
         let disk = &self.env.disk;
         let name = file_name(self.env.core, generation % 2);
         let at = (generation % 2) as usize;
@@ -302,6 +318,8 @@ impl<D: Disk> Checkpointer<D> {
     /// Writes a checkpoint of all partitions that depends on no core's journal. `leaving` lists moved partitions, which
     /// are included until their new core's checkpoint is durable.
     pub(in crate::shard) async fn checkpoint_with(&self, leaving: &[PartitionState]) -> DiskResult<()> {
+        assert!(self.env.is_recovering(), "only recovery may checkpoint without the lock");
+        assert_eq!(self.journal.durable(), self.journal.last_ticket(), "recovery must not journal entries");
         self.env.disk.make_dir(&FileName::core_dir(self.env.core)).await?;
         let mut out = Vec::new();
         begin(&mut out);
