@@ -60,6 +60,11 @@ pub fn isr_records(image: &Image, leader: NodeId, changes: &[IsrChange]) -> Vec<
             return None;
         }
         let mut state = next_state(old, isr, old.leader);
+        assert_eq!(
+            (state.leader, state.leader_epoch),
+            (old.leader, old.leader_epoch),
+            "an ISR change is no election"
+        );
         change.incomplete.iter().for_each(|&node| demote(image, &mut state, node));
         Some(MetadataRecord::PartitionChanged { key: change.key, state })
     });

@@ -149,6 +149,14 @@ pub fn elect_longest_log(
 
     complete.sort_by_key(|(node, _)| is_in_maintenance(image, *node));
     let (leader, log) = choose(&known, &complete, trusted > 0)?;
+    assert!(
+        !reports.iter().any(|(_, other)| log.lacks_committed_of(other)),
+        "{key}: elected a replica that lacks committed records"
+    );
+    assert!(
+        trusted == 0 || is_candidate(&known, leader),
+        "{key}: preferred an out-of-sync replica to a complete one"
+    );
     // Missing files may return, so they are no reason to fall back to an out-of-sync replica.
     let lacks_files = |log: &LogReport| *log == LogReport::incomplete(log.leader_epoch, log.high_watermark);
     if short.iter().any(|(_, log)| lacks_files(log))

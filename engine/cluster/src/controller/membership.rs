@@ -185,6 +185,7 @@ pub fn fence_records(
     let moved = partitions(image).filter_map(|(key, old)| {
         let next = successor(image, (key.topic, old), node, &is_reachable, &mut successors);
         let stays = next.is_none();
+        assert_ne!(next, Some(node), "{key}: a fenced broker succeeds itself");
         let isr: Vec<NodeId> = old.isr.iter().copied().filter(|&other| stays || other != node).collect();
         let leader = if old.leader == Some(node) { next } else { old.leader };
         (leader != old.leader || isr != old.isr).then(|| change_record(key, old, isr, leader))
@@ -299,6 +300,13 @@ pub(super) fn change_record(
 /// The partition state with the given ISR and leader, and with updated epochs. Replicas that leave the ISR enter the
 /// ELR, subject to [`prune_elr`](super::prune_elr).
 pub(super) fn next_state(old: &PartitionState, isr: Vec<NodeId>, leader: Option<NodeId>) -> PartitionState {
+    if let Some(elected) = leader.filter(|_| leader != old.leader) {
+        assert!(
+            isr.contains(&elected) || planted(Bug::LeadOutOfSync),
+            "elected broker {} outside the ISR",
+            elected.0
+        );
+    }
     let is_new = leader != old.leader && !planted(Bug::ShareLeaderEpoch);
     let leader_epoch = LeaderEpoch(old.leader_epoch.0 + i32::from(is_new));
     let partition_epoch = old.partition_epoch + 1;

@@ -175,6 +175,7 @@ fn restart_empty(
         old.replicas.iter().all(|&node| image.is_live(node) && image.is_directory_removed(node, old));
     let leader = *old.replicas.first().filter(|_| is_gone)?;
     let mut state = next_state(old, vec![leader], Some(leader));
+    assert!(old.leader != Some(leader), "{key}: an empty log must start a new leader epoch");
     state.set_directory(leader, placer.place(leader, key.topic, old.core), 0);
     state.mark_unclean();
     let loss = UncleanElectionResult {
@@ -199,6 +200,8 @@ fn elect(
     let (reach, leader) = log_ends.reduce(|best, next| if next.0 > best.0 { next } else { best })?;
     let mut state = next_state(old, vec![leader], Some(leader));
     let epoch = state.leader_epoch;
+    assert!(!old.is_eligible(leader), "{key}: the election of an eligible replica is not unclean");
+    assert!(old.leader != Some(leader), "{key}: an unclean election must start a new leader epoch");
     if !planted(Bug::ForgetUnclean) {
         state.mark_unclean();
     }

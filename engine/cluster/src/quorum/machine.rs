@@ -407,6 +407,11 @@ impl RaftMachine {
             RaftWork { messages: std::mem::take(&mut self.queued_messages), ..RaftWork::default() };
         // A former sole voter has not persisted its term yet, so a ballot can be due even if Raft has nothing ready.
         work.ballot = self.new_ballot();
+        if let Some(new) = work.ballot {
+            let old = self.durable_ballot;
+            assert!(new.term >= old.term, "the term fell from {} to {}", old.term, new.term);
+            assert!(new.term > old.term || old.vote.is_none(), "changed the vote in term {}", new.term);
+        }
         self.pending_ballot = work.ballot;
         if !self.raw.has_ready() {
             return (!work.messages.is_empty() || work.ballot.is_some()).then_some(work);
@@ -474,6 +479,12 @@ impl RaftMachine {
         committed.extend(light_ready.take_committed_entries());
         self.queued_messages.extend(light_ready.take_messages().into_iter().map(from_raft_message));
         self.raw.advance_apply();
+        let end = self.raw.raft.store().end();
+        assert!(
+            committed.last().is_none_or(|last| last.index <= end),
+            "applying an unwritten entry after {end}"
+        );
+        debug_assert!(committed.is_sorted_by(|a, b| a.index + 1 == b.index), "committed entries have a gap");
         if planted(Bug::ApplyUncommitted) {
             return written;
         }
@@ -499,6 +510,8 @@ impl RaftMachine {
         let ticked = self.last_tick;
         *self = RaftMachine::from_store(id, store, self.durable_ballot);
         self.last_tick = ticked;
+        assert!(self.raw.raft.term >= term, "a restart lowered term {term}");
+        assert!(self.is_sole_voter() || !self.is_leader(), "a voter leads again without an election");
     }
 }
 

@@ -87,6 +87,7 @@ impl RaftStore {
             first.index,
             self.end()
         );
+        debug_assert!(entries.is_sorted_by(|a, b| a.index + 1 == b.index), "new entries have a gap");
         self.entries.truncate(kept as usize);
         self.entries.extend_from_slice(entries);
         self.bytes = self.entries.iter().map(|entry| entry.data.len()).sum();

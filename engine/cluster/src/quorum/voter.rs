@@ -303,6 +303,7 @@ impl<D: Disk> Voter<D> {
 
     /// Tracks a pending proposal together with the image that it produces.
     pub(super) fn track_proposal(&mut self, position: Position, mut image: Image) {
+        assert!(self.machine.is_leader(), "only the active controller proposes entries");
         image.advance(position);
         self.proposals.push_back(PendingEntry { position, image });
     }

@@ -80,6 +80,15 @@ impl Follower {
         (self.is_matched, self.is_probing, self.mode) = (false, false, ReplicateMode::Append);
     }
 
+    /// Asserts the invariants that hold between events.
+    pub(super) fn check(&self) {
+        if self.is_matched {
+            assert!(!self.is_probing, "follower {} is probed although it matches", self.node.0);
+            assert!(self.mode == ReplicateMode::Append, "matching follower {} would truncate", self.node.0);
+            assert!(self.durable_end.is_some(), "follower {} matches without a response", self.node.0);
+        }
+    }
+
     /// Whether the follower was caught up recently enough to continue joining the ISR.
     pub(super) fn can_join(&self, now: Instant) -> bool {
         self.caught_up_at.is_some_and(|at| now.since(at) <= JOIN_TIMEOUT)

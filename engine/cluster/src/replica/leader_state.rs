@@ -94,6 +94,8 @@ impl LeaderState {
         epoch_start: Offset,
         now: Instant,
     ) -> LeaderState {
+        assert!(high_watermark <= durable, "high watermark {high_watermark} is above durable end {durable}");
+        assert!(durable <= epoch_start, "the epoch starts at {epoch_start}, below durable end {durable}");
         LeaderState {
             epoch,
             leader,
@@ -223,6 +225,7 @@ impl LeaderState {
 
     /// Records that the local log is durable up to `end` and may be sent to followers up to `sendable_end`.
     pub fn advance_log_end(&mut self, end: Offset, sendable_end: Offset) {
+        assert!(end <= sendable_end, "durable records up to {end} must be sendable");
         (self.durable_end, self.sendable_end) =
             (self.durable_end.max(end), self.sendable_end.max(sendable_end));
     }
@@ -297,6 +300,7 @@ impl LeaderState {
         };
         (follower.next, follower.announced) = (next, announcement);
         follower.is_probing = !plan.has_batches && !follower.is_matched;
+        follower.check();
     }
 
     /// Replaces the set of followers, given as broker and core. New followers start with a probe.
@@ -378,6 +382,7 @@ impl LeaderState {
                 follower.backoff_until = Some(now.after(follower.backoff));
             }
         }
+        follower.check();
         if let ReplicateResult::Ahead(from) = result
             && !self.must_resign()
         {
@@ -416,6 +421,17 @@ impl LeaderState {
         if lowest <= self.high_watermark {
             return None;
         }
+        assert!(lowest <= self.durable_end, "committed {lowest} before the leader flushed it");
+        assert!(
+            !is_held || lowest <= self.epoch_start,
+            "committed new records while the high watermark is held"
+        );
+        debug_assert!(
+            self.followers
+                .iter()
+                .all(|f| !self.is_in_sync(f.node) || f.durable_end.unwrap_or(Offset::ZERO) >= lowest),
+            "committed {lowest} before the whole ISR flushed it"
+        );
         self.high_watermark = lowest;
         Some(lowest)
     }
@@ -485,6 +501,16 @@ impl LeaderState {
         let has_stale_elr = self.has_elr && !self.is_under_min_isr();
         if proposed == current && !self.is_in_doubt && !has_stale_elr {
             return None;
+        }
+        assert!(proposed.contains(&self.leader), "the leader proposed an ISR without itself");
+        for &node in proposed.iter().filter(|node| **node != self.leader && !isr.contains(node)) {
+            let is_complete =
+                |f: &Follower| f.node == node && f.durable_end.unwrap_or(Offset::ZERO) >= self.high_watermark;
+            assert!(
+                self.followers.iter().any(is_complete) && self.waits_for(node) || planted(Bug::JoinIsrEarly),
+                "follower {} could join the ISR without all committed records",
+                node.0
+            );
         }
         self.is_proposing = true;
         if planted(Bug::ShrinkTooEarly) {

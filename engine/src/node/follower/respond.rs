@@ -8,6 +8,7 @@ use base::{Bug, Offset, planted};
 use bytes::Bytes;
 use cluster::peer::ProtocolVersions;
 use cluster::replica::{ReplicateResponse, ReplicateResult};
+use storage::journal::Lane;
 use storage::shard::{DeleteRecords, Ticket};
 
 use super::state::{Follower, LeaderOffsets, PendingReplicateResponse};
@@ -42,8 +43,14 @@ impl<R: Runtime> Follower<R> {
     fn finish_replicate_response(
         self: &Rc<Self>,
         peer: PeerCore,
-        PendingReplicateResponse { response, leader_offsets, .. }: PendingReplicateResponse,
+        PendingReplicateResponse { response, ticket, leader_offsets }: PendingReplicateResponse,
     ) {
+        // A shutdown renumbers the relaxed lane, so only the durable lane can be compared.
+        assert!(
+            self.shard.durable().sequence(Lane::Durable) >= ticket.sequence(Lane::Durable)
+                || planted(Bug::CountUnflushed),
+            "acknowledged replicated batches before their flush"
+        );
         let deletions: Vec<_> =
             leader_offsets.iter().filter_map(|offsets| self.apply_leader_offsets(offsets)).collect();
         if deletions.is_empty() {

@@ -309,7 +309,15 @@ impl<D: Disk> ReplicaLog<D> {
             match self.appender.append_as_follower(purpose, now(), key, gap.as_deref().unwrap_or(batch)) {
                 Err(AppendError::Backpressure) => self.buffer.wait_for_capacity().await,
                 Ok(_) if gap.is_some() => {}
-                appended => return appended,
+                Ok(appended) => {
+                    assert_eq!(
+                        appended.base_offset,
+                        header.base_offset(),
+                        "{key}: the follower changed an offset"
+                    );
+                    return Ok(appended);
+                }
+                Err(error) => return Err(error),
             }
         }
     }
