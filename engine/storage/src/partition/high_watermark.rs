@@ -25,6 +25,17 @@ impl PersistedHighWatermark {
     }
 }
 
+/// How much of a replicated partition's high watermark is on disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct HighWatermarkPersistence {
+    /// The high watermark that an earlier incarnation of the broker persisted.
+    pub(super) recovered: PersistedHighWatermark,
+    /// The high watermark most recently written to the journal.
+    pub(super) journaled: PersistedHighWatermark,
+    /// The high watermark may have advanced beyond `journaled`.
+    pub(super) is_dirty: bool,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

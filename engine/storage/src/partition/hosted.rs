@@ -3,149 +3,95 @@
 use std::rc::{Rc, Weak};
 
 use base::io::Disk;
-use base::record::{BatchHeader, EndMarker};
 use base::{Bug, Instant, LeaderEpoch, Now, Offset, PartitionKey, planted};
 use metadata::config::TopicSettings;
 
 use super::assignment::{HostedPartition, Role};
 use super::cursors::ReadCursors;
 use super::deferred::DeferredRanges;
-use super::high_watermark::PersistedHighWatermark;
+use super::health::ReplicaHealth;
+use super::high_watermark::{HighWatermarkPersistence, PersistedHighWatermark};
 use super::in_flight::InFlightBatches;
+use super::lane::PartitionLane;
+use super::locks::PartitionLocks;
 use super::log_offsets::LogOffsets;
 use super::probes::ProbeBudget;
+use super::quiescence::{QuiesceLocks, Quiescence};
+use super::revision::FileRevision;
+use super::schedule::MaintenanceSchedule;
 use super::segment_writer::ActiveSegment;
 use super::stored::PartitionState;
-use super::tail::{Tail, TailBatch};
+use super::tail::Tail;
 use super::tombstones::TombstoneGuard;
-use crate::journal::{BatchPlacement, HighWatermarkEntry, Lane};
+use super::write_queues::WriteQueueMembership;
 use crate::log::index::AbortedIndexes;
-use crate::log::segments::{AppendPlan, BatchLocation, BatchPlacementError, RollLimits};
 use crate::log::{CorruptRanges, LeaderEpochs, ProducerTable, Segments};
 
 /// A partition replica on the core that owns it: its log, producer state and background work.
+///
+/// The fields of the log must agree with each other, so only this module's methods change them. The parts that
+/// protect their own invariants are lent out; see `access.rs`.
 pub(crate) struct Partition<D: Disk> {
-    pub(crate) key: PartitionKey,
-    /// The ownership generation. See [`PartitionState::generation`].
-    pub(crate) generation: u32,
-    pub(crate) leader_epoch: LeaderEpoch,
-    pub(crate) role: Role,
+    // Identity and assignment.
+    pub(super) key: PartitionKey,
+    pub(super) generation: u32,
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) role: Role,
     /// The log end offset when this broker became leader. An earlier leader may have exposed every record below it.
-    pub(crate) leader_start_offset: Offset,
-    pub(crate) settings: Rc<TopicSettings>,
-    pub(crate) offsets: LogOffsets,
-    /// The segments up to the log end offset, including unwritten batches. Determines where the next batch goes.
-    pub(crate) head: Segments,
-    /// The segments up to the written offset. Used by reads, retention and checkpoints.
-    pub(crate) written: Segments,
-    pub(crate) segment: ActiveSegment<D>,
-    pub(crate) tail: Tail<D::Chunk>,
-    /// Batches that are not yet durable, kept for replication. Empty if this broker has the only replica.
-    pub(crate) in_flight: InFlightBatches<D::Chunk>,
-    pub(crate) epochs: LeaderEpochs,
-    pub(crate) producers: ProducerTable,
-    /// The closed segments that contain abort markers.
-    pub(crate) aborted: AbortedIndexes,
-    pub(crate) cursors: ReadCursors,
-    /// The bytes and records appended since the partition was opened.
-    pub(crate) appended_totals: (u64, u64),
-    /// The sequence number of the last journal frame that records this partition's log end offset.
-    pub(crate) log_end_frame: u64,
-    /// For a relaxed topic, the number of records appended since the last append that required a flush.
-    pub(crate) relaxed_records: u64,
+    pub(super) leader_start_offset: Offset,
+    pub(super) settings: Rc<TopicSettings>,
+
+    // The log.
+    pub(super) offsets: LogOffsets,
+    pub(super) head: Segments,
+    pub(super) written: Segments,
+    pub(super) segment: ActiveSegment<D>,
+    pub(super) tail: Tail<D::Chunk>,
+    pub(super) in_flight: InFlightBatches<D::Chunk>,
+    pub(super) epochs: LeaderEpochs,
+    pub(super) producers: ProducerTable,
+    pub(super) aborted: AbortedIndexes,
+    pub(super) deferred: DeferredRanges,
+    pub(super) gaps: bool,
+    pub(super) cleaned: Offset,
+    pub(super) appends: AppendHistory,
+    pub(super) persisted_hw: HighWatermarkPersistence,
     /// The high watermark or log start offset has advanced, and the change has not been reported yet.
-    pub(crate) has_unreported_change: bool,
-    /// The high watermark that an earlier incarnation of the broker persisted. Only for replicated partitions.
-    pub(crate) recovered_hw: PersistedHighWatermark,
-    /// The high watermark most recently written to the journal.
-    pub(crate) journaled_hw: PersistedHighWatermark,
-    /// The high watermark may have advanced beyond `journaled_hw`.
-    pub(crate) hw_dirty: bool,
-    /// The last segment write failed. Appends are rejected until a retry succeeds.
-    pub(crate) offline: bool,
-    /// A segment flush failed. Data written since the last successful flush must be rewritten.
-    pub(crate) flush_failed: bool,
-    /// The number of failed segment flushes.
-    pub(crate) flush_failures: u64,
-    /// After a failed flush, the data read back differed from the data written. Only the journal still has those
-    /// records, and a restart restores them from the journal.
-    pub(crate) writes_lost: bool,
-    /// Recovery found journal corruption that affects this partition. Reads are served and appends are rejected.
-    pub(crate) quarantined: bool,
-    /// Files were missing or too short at startup. Nothing may change the replica until it is replaced. This is not
-    /// stored, so restoring the files is enough.
-    pub(crate) incomplete: bool,
-    /// A worker is writing this partition's segment.
-    pub(crate) writing: bool,
-    pub(crate) quiesce: QuiesceState,
+    pub(super) has_unreported_change: bool,
+
+    // Parts that protect their own invariants.
+    pub(super) health: ReplicaHealth,
+    pub(super) locks: PartitionLocks,
+    pub(super) quiescence: Quiescence,
+    pub(super) files: FileRevision,
+    pub(super) journal: PartitionLane,
+    pub(super) write_queues: WriteQueueMembership,
+    pub(super) schedule: MaintenanceSchedule,
+    pub(super) corrupt_ranges: CorruptRanges,
+    pub(super) tombstones: TombstoneGuard,
+    pub(super) cursors: ReadCursors,
+    pub(super) probes: ProbeBudget,
+}
+
+/// The sizes of the batches appended to a partition.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct AppendHistory {
+    /// The bytes and records appended since the partition was opened.
+    pub(crate) totals: (u64, u64),
+    /// The size of the most recently appended batch.
+    pub(crate) last_batch_bytes: u32,
     /// The size in bytes of the largest batch that was eligible to be an extent, or 0 if there was none. Segments are
     /// preallocated to fit batches of this size.
     pub(crate) largest_extent_bytes: u32,
-    /// The size of the most recently appended batch.
-    pub(crate) last_batch_bytes: u32,
-    /// The journal lane of the most recent batches.
-    pub(crate) lane: Lane,
-    /// Until this time, a recent transaction keeps a relaxed partition in the durable lane.
-    pub(crate) durable_until: Instant,
-    /// The ranges of `written` whose bytes are still in journal files.
-    pub(crate) deferred: DeferredRanges,
-    /// The holder of the write lock is backfilling, and may therefore be writing to a closed segment.
-    pub(crate) backfilling: bool,
-    /// The time at which a failed backfill is retried.
-    pub(crate) backfill_retry_at: Instant,
-    /// The partition is in the queue of partitions with unwritten batches.
-    pub(crate) dirty: bool,
-    /// The partition is in the queue of partitions to write as soon as a worker is free.
-    pub(crate) write_due: bool,
-    /// Files that a crash left below the first segment have been deleted.
-    pub(crate) orphans_deleted: bool,
-    /// The known corrupt ranges of the segments.
-    pub(crate) corrupt_ranges: CorruptRanges,
-    /// Limits the extra reads that follow a read error.
-    pub(crate) probes: ProbeBudget,
-    /// The segments may have offset gaps, because the topic is or was compacted.
-    pub(crate) gaps: bool,
-    /// Records below this offset have been through compaction at least once.
-    pub(crate) cleaned: Offset,
-    pub(crate) tombstones: TombstoneGuard,
-    /// Gives one task, such as retention or compaction, exclusive use of the closed segments.
-    pub(crate) maintenance_locked: bool,
-    /// Changes when compaction starts or finishes replacing segment files. A read of a closed segment must be discarded
-    /// if the revision changed while it ran.
-    pub(crate) revision: u64,
-    /// The files are being copied to another log directory.
-    pub(crate) is_being_copied: bool,
-    pub(crate) swap: SwapState,
-    /// The time at which a failed compaction is retried.
-    pub(crate) compaction_retry_at: Option<Instant>,
-    pub(crate) checkpointed: CheckpointedSegments,
 }
 
-/// Tracks which segments the last two checkpoints of this incarnation list as closed.
-///
-/// Each entry, newest first, has the generation that the checkpoint gets once it is durable, and the base offset of the
-/// segment that was active at its capture.
-#[derive(Clone, Copy)]
-pub(crate) struct CheckpointedSegments([(u64, Offset); 2]);
-
-impl CheckpointedSegments {
-    /// The initial state. The checkpoints found at startup do not count, because one may cover less than the other.
-    const NONE: CheckpointedSegments = CheckpointedSegments([(0, Offset::ZERO); 2]);
-
-    /// Records the capture of a checkpoint. A retry after a failure has the same generation and replaces the entry.
-    pub(crate) fn record(&mut self, generation: u64, active: Offset) {
-        if self.0[0].0 != generation {
-            self.0[1] = self.0[0];
-        }
-        self.0[0] = (generation, active);
-    }
-
-    /// Whether both checkpoints on disk list all segments below `end` as closed. `durable_generation` is the generation
-    /// of the newer checkpoint.
-    pub(crate) fn is_closed_in_both(&self, end: Offset, durable_generation: u64) -> bool {
-        let (generation, active) = self.0[1];
-        generation < durable_generation && active >= end
-    }
+/// The state that a partition takes to another core in addition to its [`PartitionState`].
+#[derive(Debug)]
+pub(crate) struct UnstoredState {
+    /// Bytes and records appended since the broker started.
+    appended_totals: (u64, u64),
+    /// The current and the recovered high watermark, unless this is the only replica.
+    high_watermarks: Option<(Offset, PersistedHighWatermark)>,
 }
 
 /// Caches the last topic settings seen. A topic's partitions arrive consecutively, so they share one allocation.
@@ -159,36 +105,6 @@ impl SharedSettings {
             _ => Rc::clone(self.0.insert(Rc::new(settings))),
         }
     }
-}
-
-/// The progress of quiescing a partition, which precedes a truncation or a move to another core.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum QuiesceState {
-    /// The partition operates normally.
-    #[default]
-    None,
-    /// A quiesce is waiting for the task that holds the closed segments. Compaction stops early so that the quiesce can
-    /// proceed.
-    Requested,
-    /// Appends and changes of the log start offset wait until the partition resumes.
-    Quiesced {
-        /// When the partition was quiesced.
-        since: Instant,
-        /// The move to another core was cancelled, so the partition remains on this one.
-        move_cancelled: bool,
-    },
-}
-
-/// The progress of renaming files to replace closed segments.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum SwapState {
-    /// The files on disk match the segment list.
-    #[default]
-    Idle,
-    /// Files are being renamed. Reads wait briefly.
-    InProgress,
-    /// A rename failed. Reads return a storage error until a retry succeeds.
-    Failed,
 }
 
 impl<D: Disk> Partition<D> {
@@ -236,43 +152,23 @@ impl<D: Disk> Partition<D> {
             epochs: state.epochs,
             producers: state.producers,
             aborted: state.aborted,
-            cursors: ReadCursors::default(),
-            appended_totals: (0, 0),
-            log_end_frame: 0,
-            relaxed_records: 0,
-            has_unreported_change: false,
-            recovered_hw: PersistedHighWatermark::default(),
-            journaled_hw: PersistedHighWatermark::default(),
-            hw_dirty: false,
-            offline: false,
-            flush_failed: false,
-            flush_failures: 0,
-            writes_lost: false,
-            quarantined: state.quarantined,
-            incomplete: false,
-            writing: false,
-            quiesce: QuiesceState::None,
-            largest_extent_bytes: 0,
-            last_batch_bytes: 0,
-            lane: Lane::Durable,
-            durable_until: Instant(0),
             deferred: state.deferred,
-            backfilling: false,
-            backfill_retry_at: Instant(0),
-            dirty: false,
-            write_due: false,
-            orphans_deleted: false,
-            corrupt_ranges: state.corrupt_ranges,
-            probes: ProbeBudget::default(),
             gaps,
             cleaned: state.cleaned,
+            appends: AppendHistory::default(),
+            persisted_hw: HighWatermarkPersistence::default(),
+            has_unreported_change: false,
+            health: ReplicaHealth::from_stored(state.quarantined),
+            locks: PartitionLocks::default(),
+            quiescence: Quiescence::default(),
+            files: FileRevision::default(),
+            journal: PartitionLane::new(),
+            write_queues: WriteQueueMembership::default(),
+            schedule: MaintenanceSchedule::new(),
+            corrupt_ranges: state.corrupt_ranges,
             tombstones: TombstoneGuard::new(end),
-            maintenance_locked: false,
-            revision: 0,
-            is_being_copied: false,
-            swap: SwapState::Idle,
-            compaction_retry_at: None,
-            checkpointed: CheckpointedSegments::NONE,
+            cursors: ReadCursors::default(),
+            probes: ProbeBudget::default(),
         };
         // The producer state may be older than the last compaction.
         partition.forget_compacted_aborts();
@@ -280,42 +176,80 @@ impl<D: Disk> Partition<D> {
         partition
     }
 
-    /// Rebuilds the partition from a new `state`, as after a truncation. The new revision invalidates reads in flight.
-    pub(crate) fn rebuilt_from(&self, state: PartitionState) -> Self {
+    /// Creates a partition that another core has handed over. It stays quiesced while the returned locks are held.
+    pub(crate) fn moved_in(
+        hosted: HostedPartition,
+        (state, unstored): (PartitionState, UnstoredState),
+        shared: &mut SharedSettings,
+        now: Instant,
+    ) -> (Self, QuiesceLocks) {
+        let mut partition = Partition::from_state(hosted, state, shared);
+        partition.appends.totals = unstored.appended_totals;
+        partition.files = FileRevision::moved_in(partition.generation);
+        if let Some((current, recovered)) = unstored.high_watermarks {
+            // The metadata assigns the real role once the move is committed.
+            (partition.role, partition.persisted_hw.recovered) = (Role::Follower, recovered);
+            partition.reset_high_watermark();
+            partition.advance_high_watermark(current);
+        }
+        let locks = QuiesceLocks {
+            maintenance: partition.locks.try_lock_maintenance().expect("a new partition is not locked"),
+            write: partition.locks.try_lock_writes().expect("a new partition is not locked"),
+            pause: partition.quiescence.pause(now),
+        };
+        (partition, locks)
+    }
+
+    /// Returns what [`Self::moved_in`] needs in addition to [`Self::to_state`].
+    pub(crate) fn to_unstored_state(&self) -> UnstoredState {
+        UnstoredState {
+            appended_totals: self.appends.totals,
+            high_watermarks: (self.role != Role::SoleReplica)
+                .then(|| (self.offsets.high_watermark(), self.persisted_hw.recovered)),
+        }
+    }
+
+    /// Continues under a later generation, which supersedes the partition's state on another core.
+    pub(crate) fn begin_generation(&mut self, generation: u32) {
+        self.generation = generation;
+    }
+
+    /// Replaces the log of a quiesced partition, as after a truncation.
+    pub(crate) fn replace_log(&mut self, state: PartitionState, now: Now) {
+        assert!(
+            self.is_quiesced() && self.locks.is_write_locked(),
+            "{}: the log can be replaced only while it is quiesced",
+            self.key
+        );
+        self.rebuild(state);
+        // Roll, so that new batches go to a new file where a delayed write to the truncated segment cannot hit them.
+        self.head.roll(now);
+    }
+
+    /// Rebuilds the partition from a new `state`. Its locks stay held, and the new revision invalidates reads in flight.
+    pub(super) fn rebuild(&mut self, state: PartitionState) {
+        let high_watermark = self.offsets.high_watermark();
         let mut rebuilt = Partition {
             role: self.role,
             leader_start_offset: self.leader_start_offset,
-            appended_totals: self.appended_totals,
-            log_end_frame: self.log_end_frame,
+            appends: AppendHistory { last_batch_bytes: 0, ..self.appends },
+            persisted_hw: self.persisted_hw,
             has_unreported_change: self.has_unreported_change,
-            recovered_hw: self.recovered_hw,
-            journaled_hw: self.journaled_hw,
-            hw_dirty: self.hw_dirty,
-            flush_failures: self.flush_failures,
-            writing: self.writing,
-            largest_extent_bytes: self.largest_extent_bytes,
-            dirty: self.dirty,
-            lane: self.lane,
-            write_due: self.write_due,
-            probes: self.probes,
-            maintenance_locked: self.maintenance_locked,
-            revision: self.revision + 1,
-            quiesce: self.quiesce,
+            locks: self.locks.clone(),
+            quiescence: self.quiescence.clone(),
+            files: self.files.rebuilt(),
+            journal: self.journal.rebuilt(),
+            write_queues: self.write_queues,
             tombstones: self.tombstones.moved(self.log_end(), state.segments.end()),
+            probes: self.probes,
             ..Partition::new(self.leader_epoch, self.settings.clone(), state)
         };
+        rebuilt.health.succeed(&self.health);
         if self.role != Role::SoleReplica {
             rebuilt.reset_high_watermark();
-            rebuilt.advance_high_watermark(self.offsets.high_watermark());
+            rebuilt.advance_high_watermark(high_watermark);
         }
-        rebuilt
-    }
-
-    /// Prepares for appends after recovery has written all records to the segments.
-    pub(crate) fn finish_recovery(&mut self) {
-        self.head = self.written.clone();
-        self.tombstones = TombstoneGuard::new(self.log_end());
-        self.check();
+        *self = rebuilt;
     }
 
     /// Returns the partition snapshot that a checkpoint stores. The snapshot covers only the records in the segment
@@ -348,7 +282,7 @@ impl<D: Disk> Partition<D> {
             segments: self.written.clone(),
             open,
             sealed: self.segment.sealed,
-            quarantined: self.quarantined,
+            quarantined: self.health.is_quarantined(),
             gaps: self.gaps,
             corrupt_ranges: self.corrupt_ranges.clone(),
             index: self.segment.index.clone(),
@@ -368,188 +302,6 @@ impl<D: Disk> Partition<D> {
     pub(crate) fn update_settings(&mut self, settings: Rc<TopicSettings>) {
         self.gaps |= leaves_offset_gaps(&settings);
         self.settings = settings;
-    }
-
-    /// The offset after the last appended record.
-    pub(crate) fn log_end(&self) -> Offset {
-        self.offsets.log_end()
-    }
-
-    pub(crate) fn roll_limits(&self) -> RollLimits {
-        RollLimits {
-            segment_bytes: self.settings.segment_bytes,
-            segment_ms: self.settings.roll_ms(),
-            jitter_ms: self.settings.segment_jitter_ms,
-            index_bytes: self.settings.segment_index_bytes,
-            index_interval_bytes: self.settings.index_interval_bytes,
-        }
-    }
-
-    /// Chooses the segment and position for a batch, without changing any state.
-    pub(crate) fn plan(
-        &self,
-        bytes: usize,
-        header: &BatchHeader,
-        now: Now,
-    ) -> Result<AppendPlan, BatchPlacementError> {
-        self.head.plan(header, bytes, now, &self.roll_limits())
-    }
-
-    /// Whether appending `records` more records requires a flush before the acknowledgement.
-    pub(crate) fn needs_flush(&self, records: u64) -> bool {
-        self.lane == Lane::Durable || self.relaxed_records + records >= self.settings.flush_messages
-    }
-
-    /// Whether this follower is quarantined until a leader determines its log end. Its files may hold records that
-    /// recovery lost track of, so they must not be trimmed or deleted.
-    pub(crate) fn is_quarantined_follower(&self) -> bool {
-        self.quarantined && self.role == Role::Follower
-    }
-
-    /// Whether recovery found that records may be missing, so that the partition rejects appends.
-    pub(crate) fn lacks_records(&self) -> bool {
-        self.quarantined || self.incomplete
-    }
-
-    /// Whether the partition is quarantined, is offline or has corrupt segments.
-    pub(crate) fn is_unhealthy(&self) -> bool {
-        self.lacks_records() || self.offline || !self.corrupt_ranges.is_empty()
-    }
-
-    /// Updates the log state for a batch that was added to the open journal frame. `header` already has its offset and
-    /// leader epoch. `marker` is set if the batch is a transaction marker.
-    pub(crate) fn on_appended(
-        &mut self,
-        (header, marker): (&BatchHeader, Option<EndMarker>),
-        place: &BatchPlacement,
-        flush: bool,
-        now: Now,
-    ) {
-        let interval = self.settings.index_interval_bytes;
-        let at = BatchLocation { segment: place.segment, position: place.position as u32 };
-        let applied = self.head.apply(header, at, now, interval);
-        assert!(applied.is_ok(), "{}: {applied:?}", self.key);
-        self.offsets.append_to(self.head.end());
-        if self.role != Role::Follower || !planted(Bug::FollowWithoutProducers) {
-            self.producers.apply_with(header, marker);
-        }
-        self.epochs.assign(place.leader_epoch, place.base_offset);
-        if header.is_compacted() {
-            self.tombstones.note_removed(header.next_offset());
-        }
-        self.relaxed_records =
-            if flush { 0 } else { self.relaxed_records + u64::from(header.record_count().unsigned_abs()) };
-    }
-
-    /// Moves a batch that became durable into the tail. With a single replica, this also advances the high watermark.
-    pub(crate) fn on_durable(&mut self, batch: TailBatch<D::Chunk>) {
-        assert!(batch.base_offset == self.offsets.durable(), "{}: gap before a durable batch", self.key);
-        self.offsets.make_durable_to(batch.last_offset.plus(1));
-        self.in_flight.remove_below(batch.last_offset.plus(1));
-        if self.role == Role::SoleReplica {
-            self.advance_high_watermark(batch.last_offset.plus(1));
-        }
-        self.tail.push(batch);
-    }
-
-    /// Returns the high watermark to persist: the current one, or the recovered one while that is higher.
-    pub(crate) fn hw_to_persist(&self) -> PersistedHighWatermark {
-        // A high watermark at the log start adds nothing, and after an unclean election the log start can move back.
-        let end = Some(self.offsets.high_watermark()).filter(|end| *end > self.offsets.log_start());
-        let current = PersistedHighWatermark { epoch: self.leader_epoch, end: end.unwrap_or(Offset::ZERO) };
-        let recovered = self.recovered_hw.valid_end(&self.epochs, self.log_end());
-        // With a single replica, the log end offset implies the high watermark.
-        if self.role == Role::SoleReplica || current.end < recovered { self.recovered_hw } else { current }
-    }
-
-    /// Returns the on-disk form of [`Self::hw_to_persist`], or `None` if there is nothing to persist.
-    pub(crate) fn high_watermark_entry(&self) -> Option<HighWatermarkEntry> {
-        let PersistedHighWatermark { epoch, end } = self.hw_to_persist();
-        (end > Offset::ZERO).then(|| HighWatermarkEntry::new(self.key, epoch, end))
-    }
-
-    /// Applies a persisted high watermark that recovery found. The most recent one wins.
-    pub(crate) fn recover_high_watermark(&mut self, entry: &HighWatermarkEntry) {
-        self.recovered_hw =
-            self.recovered_hw.max(PersistedHighWatermark { epoch: entry.epoch(), end: entry.end() });
-        self.journaled_hw = self.recovered_hw;
-    }
-
-    /// Restores the recovered high watermark on becoming leader, so that consumers see what they saw before the
-    /// restart.
-    pub(crate) fn restore_high_watermark(&mut self) {
-        let recovered = self.recovered_hw.valid_end(&self.epochs, self.log_end());
-        self.advance_high_watermark(recovered);
-    }
-
-    /// Discards a recovered high watermark that predates the unclean election at epoch `unclean`. The election may have
-    /// lost records below it.
-    pub(crate) fn discard_recovered_hw(&mut self, unclean: LeaderEpoch) {
-        if self.recovered_hw.epoch < unclean {
-            self.recovered_hw = PersistedHighWatermark::default();
-        }
-    }
-
-    /// Advances the high watermark towards `to` and updates the last stable offset. Returns whether the high watermark
-    /// moved.
-    pub(crate) fn advance_high_watermark(&mut self, to: Offset) -> bool {
-        let advanced = self.offsets.advance_high_watermark(to);
-        self.update_last_stable();
-        advanced
-    }
-
-    /// Moves the high watermark back to the log start, for use when the progress of the other replicas is unknown.
-    pub(crate) fn reset_high_watermark(&mut self) {
-        self.producers.unsettle();
-        self.offsets.reset_high_watermark();
-    }
-
-    fn update_last_stable(&mut self) {
-        let undecided = self.producers.settle(self.offsets.high_watermark(), self.written.end());
-        self.offsets.update_last_stable(undecided);
-    }
-
-    /// Drops cached aborts whose segment has lost its transaction index to compaction. Their records are gone and their
-    /// markers will follow. A consumer that is sent an abort without its marker skips the producer's committed records
-    /// too.
-    pub(crate) fn forget_compacted_aborts(&mut self) {
-        if planted(Bug::RememberCompactedAborts) {
-            return;
-        }
-        let active = self.segment.index.base();
-        self.producers.forget_aborts(|marker| {
-            let closed = self.written.find(marker).filter(|segment| segment.base < active);
-            closed.is_some_and(|segment| self.aborted.of(segment.base).is_none())
-        });
-    }
-
-    /// Starts a new active segment at `next`. The current one must be completely written.
-    pub(crate) fn roll_segment(&mut self, next: Offset) {
-        let index = &self.segment.index;
-        if !planted(Bug::ForgetAborted) {
-            self.aborted.close(index.base(), index.aborted.whole());
-        }
-        self.segment = ActiveSegment::new(next);
-    }
-
-    /// Whether compaction must give way to a quiesce or to a copy of the files.
-    pub(crate) fn pauses_compaction(&self) -> bool {
-        self.quiesce != QuiesceState::None || self.is_being_copied
-    }
-
-    pub(crate) fn is_quiesced(&self) -> bool {
-        matches!(self.quiesce, QuiesceState::Quiesced { .. })
-    }
-
-    /// Records a failed flush of the active segment.
-    pub(crate) fn on_flush_failed(&mut self) {
-        self.flush_failed = true;
-        self.flush_failures += 1;
-    }
-
-    /// Whether a checkpoint that covers the journal frames up to `included` must wait for this partition to be written.
-    pub(crate) fn blocks_checkpoint(&self, included: u64) -> bool {
-        self.flush_failed || self.tail.oldest_unwritten().is_some_and(|oldest| oldest <= included)
     }
 
     /// Asserts the partition's invariants.

@@ -175,12 +175,12 @@ impl<D: Disk> Partition<D> {
         write.open.extend_from_slice(&self.segment.open);
         if write.open.len() + unplaced_bytes < BLOCK
             && write.extent_bytes == 0
-            && self.largest_extent_bytes == 0
+            && self.appends.largest_extent_bytes == 0
         {
             return SegmentWriteStep::Buffer;
         }
         let Some(file) = self.segment.file.upgrade() else { return SegmentWriteStep::Open };
-        if self.largest_extent_bytes > 0 && !self.segment.directory_synced {
+        if self.appends.largest_extent_bytes > 0 && !self.segment.directory_synced {
             return SegmentWriteStep::SyncDirectory(FileName::partition_dir(self.key));
         }
         SegmentWriteStep::Write { file, at: self.segment.aligned }
@@ -224,8 +224,8 @@ impl<D: Disk> Partition<D> {
     /// Returns the file size to allocate before appending `bytes`, or `None` if no allocation is needed.
     pub(crate) fn segment_growth(&mut self, bytes: usize) -> Option<u64> {
         let end = self.segment.size() + bytes as u64;
-        let goal = if self.largest_extent_bytes > 0 { self.extents_end(end) } else { end };
-        if goal <= self.segment.allocated || (end < ALLOCATE_FROM && self.largest_extent_bytes == 0) {
+        let goal = if self.appends.largest_extent_bytes > 0 { self.extents_end(end) } else { end };
+        if goal <= self.segment.allocated || (end < ALLOCATE_FROM && self.appends.largest_extent_bytes == 0) {
             return None;
         }
         let limit = u64::from(self.settings.segment_bytes).next_multiple_of(BLOCK as u64);
@@ -241,7 +241,7 @@ impl<D: Disk> Partition<D> {
         let head = self.head.end_place();
         let is_same_segment = head.segment == self.segment.index.base();
         let end = if is_same_segment { end.max(u64::from(head.position)) } else { end };
-        let largest = u64::from(self.largest_extent_bytes);
+        let largest = u64::from(self.appends.largest_extent_bytes);
         // After a very large batch, expect another of the same size.
         if largest > EXTENT_HEADROOM_BYTES / 2 {
             end + largest.max(EXTENT_HEADROOM_BYTES)

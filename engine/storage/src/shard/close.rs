@@ -78,13 +78,17 @@ impl<D: Disk> Shard<D> {
                 Ok(true) => {}
                 // A truncation or a move that began before the shutdown ends soon.
                 Ok(false)
-                    if inner.table.borrow().iter().any(|p| p.is_quiesced() && !p.deferred.is_empty()) =>
+                    if inner.table.borrow().iter().any(|p| p.is_quiesced() && !p.deferred().is_empty()) =>
                 {
                     inner.env.signals.ticked.wait().await
                 }
                 Ok(false)
                     if self.stats().backlog_bytes > 0
-                        && inner.table.borrow().iter().any(|p| !p.incomplete && !p.deferred.is_empty()) =>
+                        && inner
+                            .table
+                            .borrow()
+                            .iter()
+                            .any(|p| !p.health().is_incomplete() && !p.deferred().is_empty()) =>
                 {
                     result?;
                     tracing::error!(
@@ -133,11 +137,11 @@ impl<D: Disk> Shard<D> {
             let table = self.inner.table.borrow();
             // Skip quiesced partitions: their data is already in segments, and their lock may never be released.
             let unsealed = |p: &Partition<D>| {
-                !p.segment.sealed
-                    && !p.offline
+                !p.segment().sealed
+                    && !p.health().is_offline()
                     && !p.is_quiesced()
                     && !p.is_quarantined_follower()
-                    && !p.incomplete
+                    && !p.health().is_incomplete()
             };
             let unsealed_slot = |(slot, p): (usize, &Option<Box<_>>)| {
                 p.as_deref().is_some_and(unsealed).then_some(slot as u32)
@@ -157,8 +161,11 @@ impl<D: Disk> Shard<D> {
                 // Free file descriptors for the metadata files.
                 self.inner.files.close_idle();
                 // Data affected by a failed flush will not be rewritten now. The checkpoint below reports the error.
-                let is_healthy =
-                    |slot: &u32| table.partition(*slot).is_some_and(|p| !p.flush_failed && !p.offline);
+                let is_healthy = |slot: &u32| {
+                    table
+                        .partition(*slot)
+                        .is_some_and(|p| !p.health().needs_rewrite() && !p.health().is_offline())
+                };
                 slots.into_iter().filter(is_healthy).collect()
             };
             self.inner.writer.write_partition_metadata_files(&healthy).await?;

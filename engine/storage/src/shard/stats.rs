@@ -20,10 +20,10 @@ impl<D: Disk> Shard<D> {
         stats.unwritten_bytes = self.inner.buffer.unwritten_bytes() as u64;
         stats.offline = u64::from(self.inner.health.is_offline());
         for partition in table.unhealthy_partitions() {
-            stats.corrupt_ranges += partition.corrupt_ranges.as_slice().len() as u64;
-            stats.corrupt_bytes += partition.corrupt_ranges.bytes();
+            stats.corrupt_ranges += partition.corrupt_ranges().as_slice().len() as u64;
+            stats.corrupt_bytes += partition.corrupt_ranges().bytes();
             stats.partitions_quarantined += u64::from(partition.lacks_records());
-            stats.partitions_offline += u64::from(partition.offline);
+            stats.partitions_offline += u64::from(partition.health().is_offline());
         }
         self.inner.space.fill_space_stats(&mut stats);
         self.inner.recycler.fill_recycler_stats(&mut stats);

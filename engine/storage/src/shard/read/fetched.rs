@@ -55,7 +55,7 @@ impl LogBounds {
         let bounds = LogBounds::of(partition);
         match reader {
             ReaderKind::Consumer(_) if !planted(Bug::ReadUncommitted) => bounds,
-            _ => LogBounds { high_watermark: partition.offsets.durable(), ..bounds },
+            _ => LogBounds { high_watermark: partition.offsets().durable(), ..bounds },
         }
     }
 
@@ -71,10 +71,10 @@ impl LogBounds {
     /// Returns the partition's current bounds.
     pub(crate) fn of<D: Disk>(partition: &Partition<D>) -> LogBounds {
         LogBounds {
-            log_start: partition.offsets.log_start(),
-            high_watermark: partition.offsets.high_watermark(),
-            last_stable: partition.offsets.last_stable(),
-            leader_epoch: partition.leader_epoch,
+            log_start: partition.offsets().log_start(),
+            high_watermark: partition.offsets().high_watermark(),
+            last_stable: partition.offsets().last_stable(),
+            leader_epoch: partition.leader_epoch(),
         }
     }
 }

@@ -4,7 +4,6 @@ use base::io::Disk;
 use base::{Offset, PartitionKey};
 
 use super::state::{PartitionTable, Partitions};
-use crate::partition::Role;
 
 impl<D: Disk> PartitionTable<D> {
     /// Calls `report` for every partition that was appended to, or whose high watermark or log start offset advanced,
@@ -15,8 +14,7 @@ impl<D: Disk> PartitionTable<D> {
         let mut slots = std::mem::take(&mut table.changes.slots);
         for slot in slots.drain(..) {
             if let Some(partition) = table.partition(slot) {
-                partition.has_unreported_change = false;
-                report(partition.key, Some(partition.offsets.high_watermark()));
+                report(partition.key(), Some(partition.take_unreported()));
             }
         }
         table.changes.slots = slots;
@@ -29,9 +27,8 @@ impl<D: Disk> Partitions<D> {
     pub(in crate::shard) fn note_change(&mut self, slot: u32) {
         let Some(partition) = self.partition(slot) else { return };
         partition.check();
-        let needs_persisting =
-            partition.role != Role::SoleReplica && !std::mem::replace(&mut partition.hw_dirty, true);
-        if !std::mem::replace(&mut partition.has_unreported_change, true) {
+        let needs_persisting = partition.mark_high_watermark_dirty();
+        if partition.mark_unreported() {
             self.changes.slots.push(slot);
         }
         if needs_persisting {

@@ -4,7 +4,24 @@ use base::io::Disk;
 use base::{PartitionKey, Site, buggify};
 
 use super::state::{PartitionTable, Partitions};
-use crate::partition::hosted::SwapState;
+use crate::partition::locks::{MaintenanceLock, WakingGuard};
+
+/// Exclusive use of a partition's closed segments. Dropping it releases the lock and wakes the tasks waiting for it.
+#[must_use]
+pub(in crate::shard) struct MaintenanceGuard<'a> {
+    slot: u32,
+    lock: WakingGuard<'a, MaintenanceLock>,
+}
+
+impl<'a> MaintenanceGuard<'a> {
+    pub(in crate::shard) fn slot(&self) -> u32 {
+        self.slot
+    }
+
+    pub(in crate::shard) fn into_inner(self) -> WakingGuard<'a, MaintenanceLock> {
+        self.lock
+    }
+}
 
 impl<D: Disk> PartitionTable<D> {
     /// Waits until no task holds a lock on a removed partition, since such a task could recreate its files.
@@ -18,42 +35,26 @@ impl<D: Disk> PartitionTable<D> {
         }
     }
 
-    /// Tries to lock a partition's closed segments, and returns its slot. Returns `None` if the partition is not
+    /// Tries to lock a partition's closed segments. Returns `None` if the partition is not
     /// hosted, is already locked, or has an interrupted segment swap, which only recovery can resolve.
-    pub(in crate::shard) fn try_lock_closed_segments(&self, key: PartitionKey) -> Option<u32> {
+    pub(in crate::shard) fn try_lock_closed_segments(
+        &self,
+        key: PartitionKey,
+    ) -> Option<MaintenanceGuard<'_>> {
         let mut table = self.state.borrow_mut();
         let slot = table.slot(key)?;
         let partition = table.partition(slot)?;
         if buggify(Site::Tended) {
             return None;
         }
-        let free =
-            partition.swap == SwapState::Idle && !std::mem::replace(&mut partition.maintenance_locked, true);
-        free.then_some(slot)
-    }
-
-    /// Releases the lock on a partition's closed segments.
-    pub(in crate::shard) fn unlock_closed_segments(&self, slot: u32) {
-        let mut table = self.state.borrow_mut();
-        match table.partition(slot) {
-            Some(partition) => partition.maintenance_locked = false,
-            None => table.release_removed_partition(slot),
-        }
-        drop(table);
-        self.env.signals.files.notify();
+        let lock = partition.try_lock_closed_segments()?;
+        Some(MaintenanceGuard { slot, lock: WakingGuard::new(lock, &self.env.signals.files) })
     }
 }
 
 impl<D: Disk> Partitions<D> {
-    /// Releases one lock on a partition that was removed while locked.
-    pub(in crate::shard) fn release_removed_partition(&mut self, slot: u32) {
-        if let Some(at) = self.locked_removed_slots.iter().position(|abandoned| *abandoned == slot) {
-            self.locked_removed_slots.swap_remove(at);
-        }
-    }
-
     /// Whether a task still holds a lock on the removed partition in `slot`.
     fn is_still_locked(&self, slot: u32) -> bool {
-        self.locked_removed_slots.contains(&slot)
+        self.removed_locks.iter().any(|(removed, locks)| *removed == slot && locks.is_any_held())
     }
 }

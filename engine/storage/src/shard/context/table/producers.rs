@@ -27,13 +27,13 @@ impl<D: Disk> Partitions<D> {
         self.producer_counts.open_transactions += opened;
         while self.producer_counts.producers > PRODUCERS_PER_CORE_MAX {
             let all = self.partitions.iter().flatten();
-            self.producer_counts.producers = all.map(|p| p.producers.len()).sum();
+            self.producer_counts.producers = all.map(|p| p.producers().len()).sum();
             if self.producer_counts.producers <= PRODUCERS_PER_CORE_MAX {
                 return;
             }
             let idle = self.partitions.iter_mut().flatten();
-            let largest = idle.max_by_key(|p| p.producers.len().saturating_sub(p.producers.open_len()));
-            let evicted = largest.map_or(0, |partition| partition.producers.forget_oldest());
+            let largest = idle.max_by_key(|p| p.producers().len().saturating_sub(p.producers().open_len()));
+            let evicted = largest.map_or(0, |partition| partition.evict_idle_producers());
             // All remaining producers have open transactions.
             if evicted == 0 {
                 return;
@@ -48,7 +48,7 @@ impl<D: Disk> Partitions<D> {
         header: &BatchHeader,
     ) -> bool {
         let partition = self.partitions[slot as usize].as_deref();
-        let Some(producers) = partition.map(|p| &p.producers).filter(|p| p.begins(header)) else {
+        let Some(producers) = partition.map(|p| p.producers()).filter(|p| p.begins(header)) else {
             return false;
         };
         if producers.open_len() >= OPEN_MAX {
@@ -56,7 +56,7 @@ impl<D: Disk> Partitions<D> {
         }
         if self.producer_counts.open_transactions >= OPEN_PER_CORE_MAX {
             self.producer_counts.open_transactions =
-                self.partitions.iter().flatten().map(|p| p.producers.open_len()).sum();
+                self.partitions.iter().flatten().map(|p| p.producers().open_len()).sum();
         }
         self.producer_counts.open_transactions >= OPEN_PER_CORE_MAX
     }

@@ -13,6 +13,7 @@ use crate::log::names::SegmentFile;
 use crate::partition::assignment::Role;
 use crate::partition::hosted::{Partition, SharedSettings};
 use crate::partition::incoming_segment::IncomingSegment;
+use crate::partition::locks::PartitionLocks;
 use crate::partition::stored::PartitionState;
 use crate::shard::context::counters::LogStats;
 use crate::shard::context::env::ShardEnv;
@@ -38,7 +39,7 @@ pub(crate) struct PartitionChanges {
 }
 
 pub(crate) fn accepts_segment_copy<D: Disk>(partition: &Partition<D>, epoch: LeaderEpoch) -> bool {
-    partition.role == Role::Follower && partition.leader_epoch == epoch && !partition.lacks_records()
+    partition.role() == Role::Follower && partition.leader_epoch() == epoch && !partition.lacks_records()
 }
 
 /// Holds the partitions of one core, indexed by key and by slot.
@@ -60,8 +61,8 @@ pub(crate) struct Partitions<D: Disk> {
     pub(super) producer_counts: ProducerCounts,
     /// Some partition is or was corrupt, quarantined or offline. While false, scans for such partitions are skipped.
     pub(super) had_unhealthy_partitions: bool,
-    /// The slots of removed partitions still locked by a segment worker, retention or compaction, once per lock.
-    pub(super) locked_removed_slots: Vec<u32>,
+    /// The slots and locks of partitions that were removed while locked. The next removal forgets the released ones.
+    pub(super) removed_locks: Vec<(u32, PartitionLocks)>,
 }
 
 impl<D: Disk> PartitionTable<D> {
@@ -74,11 +75,11 @@ impl<D: Disk> PartitionTable<D> {
     pub fn log_stats(&self, key: PartitionKey) -> Option<LogStats> {
         let table = self.state.borrow();
         let partition = table.by_key(key)?;
-        let (bytes_in, records_in) = partition.appended_totals;
+        let (bytes_in, records_in) = partition.appends().totals;
         Some(LogStats {
-            start: partition.offsets.log_start(),
-            end: partition.offsets.high_watermark(),
-            bytes: partition.head.bytes(),
+            start: partition.offsets().log_start(),
+            end: partition.offsets().high_watermark(),
+            bytes: partition.head().bytes(),
             bytes_in,
             records_in,
         })
@@ -88,7 +89,7 @@ impl<D: Disk> PartitionTable<D> {
     /// not host the partition.
     #[must_use]
     pub fn log_bytes(&self, key: PartitionKey) -> Option<u64> {
-        self.state.borrow().by_key(key).map(|p| p.head.bytes())
+        self.state.borrow().by_key(key).map(|p| p.head().bytes())
     }
 
     /// Borrows a partition hosted by this shard.
@@ -111,13 +112,13 @@ impl<D: Disk> PartitionTable<D> {
     /// The latest known leader epoch of a partition.
     #[must_use]
     pub fn leader_epoch(&self, key: PartitionKey) -> Option<LeaderEpoch> {
-        self.state.borrow().by_key(key).map(|partition| partition.leader_epoch)
+        self.state.borrow().by_key(key).map(|partition| partition.leader_epoch())
     }
 
     /// The journal lane that holds a partition's latest entries.
     #[must_use]
     pub fn lane(&self, key: PartitionKey) -> Lane {
-        self.state.borrow().by_key(key).map_or(Lane::Durable, |partition| partition.lane)
+        self.state.borrow().by_key(key).map_or(Lane::Durable, |partition| partition.journal().lane())
     }
 
     /// Borrows the partitions. The borrow must end before the next await.
@@ -142,7 +143,7 @@ impl<D: Disk> PartitionTable<D> {
         assert!(
             self.state.borrow().had_unhealthy_partitions || !partition.is_unhealthy(),
             "{} is unhealthy, but the shard-wide flag is not set",
-            partition.key
+            partition.key()
         );
     }
 }
@@ -157,7 +158,7 @@ impl<D: Disk> Partitions<D> {
             changes: PartitionChanges::default(),
             producer_counts: ProducerCounts::default(),
             had_unhealthy_partitions: false,
-            locked_removed_slots: Vec::new(),
+            removed_locks: Vec::new(),
         }
     }
 
@@ -186,26 +187,27 @@ impl<D: Disk> Partitions<D> {
     pub(in crate::shard) fn segment_copy_target(&self, copied: &IncomingSegment<D>) -> Option<&Partition<D>> {
         let (slot, generation, epoch) = copied.started_under;
         let partition = self.partitions.get(slot as usize)?.as_deref()?;
-        let is_contiguous = partition.log_end() == copied.index.base() && partition.head.active().bytes == 0;
-        (is_contiguous && partition.generation == generation && accepts_segment_copy(partition, epoch))
+        let is_contiguous =
+            partition.log_end() == copied.index.base() && partition.head().active().bytes == 0;
+        (is_contiguous && partition.generation() == generation && accepts_segment_copy(partition, epoch))
             .then_some(partition)
     }
 
     pub(in crate::shard) fn schedule_orphan_cleanup(&mut self, key: PartitionKey) {
         if let Some(partition) = self.slot(key).and_then(|slot| self.partition(slot)) {
-            partition.orphans_deleted = false;
+            partition.schedule_mut().request_orphan_cleanup();
         }
     }
 
     /// A segment file whose contents are uncertain after a failed flush, if there is one.
     pub(in crate::shard) fn suspect_segment(&self) -> Option<FileName> {
-        let mut suspects = self.partitions.iter().flatten().filter(|p| p.flush_failed);
+        let mut suspects = self.partitions.iter().flatten().filter(|p| p.health().needs_rewrite());
         suspects.next().map(|p| p.segment_file(SegmentFile::Log))
     }
 
     /// The key of the partition in `slot`, if it is still hosted.
     pub(in crate::shard) fn key_of(&self, slot: u32) -> Option<PartitionKey> {
-        self.partitions.get(slot as usize)?.as_deref().map(|p| p.key)
+        self.partitions.get(slot as usize)?.as_deref().map(|p| p.key())
     }
 
     pub(in crate::shard) fn slot(&self, key: PartitionKey) -> Option<u32> {
@@ -228,9 +230,9 @@ impl<D: Disk> Partitions<D> {
 
     pub(in crate::shard) fn insert(&mut self, partition: Partition<D>) -> u32 {
         let slot = self.partitions.len() as u32;
-        let before = self.by_key.insert(partition.key, slot);
-        assert!(before.is_none(), "partition {} is already hosted", partition.key);
-        let (producers, open) = (partition.producers.len(), partition.producers.open_len());
+        let before = self.by_key.insert(partition.key(), slot);
+        assert!(before.is_none(), "partition {} is already hosted", partition.key());
+        let (producers, open) = (partition.producers().len(), partition.producers().open_len());
         self.had_unhealthy_partitions |= partition.is_unhealthy();
         self.partitions.push(Some(Box::new(partition)));
         self.track_new_producers(producers, open);
@@ -272,8 +274,10 @@ impl<D: Disk> Partitions<D> {
         let slot = self.by_key.remove(&key)?;
         let partition =
             self.partitions[slot as usize].take().expect("by_key contains only hosted partitions");
-        let locks = usize::from(partition.writing) + usize::from(partition.maintenance_locked);
-        self.locked_removed_slots.extend(std::iter::repeat_n(slot, locks));
+        self.removed_locks.retain(|(_, locks)| locks.is_any_held());
+        if partition.locks().is_any_held() {
+            self.removed_locks.push((slot, partition.locks().clone()));
+        }
         self.note_removed(key);
         Some((slot, partition))
     }

@@ -106,7 +106,7 @@ impl<D: Disk> SegmentFiles<D> {
             let mut state = self.state.borrow_mut();
             let mut table = self.table.borrow_mut();
             for partition in table.iter_mut() {
-                partition.segment.flushing = partition.segment.aligned;
+                partition.begin_flush();
             }
             let files = state.handles.take_unflushed();
             state.flushing_files = files.iter().map(|(key, _)| *key).collect();
@@ -140,13 +140,12 @@ impl<D: Disk> SegmentFiles<D> {
         }
         // A concurrent flush for a roll or an extent may have received the write error instead of this flush.
         for (key, file) in &files {
-            if table.by_key(key.partition).is_some_and(|p| p.flush_failed) {
+            if table.by_key(key.partition).is_some_and(|p| p.health().needs_rewrite()) {
                 state.handles.mark_unflushed(*key, file);
             }
         }
-        for partition in table.iter_mut().filter(|p| !p.flush_failed) {
-            let segment = &mut partition.segment;
-            segment.flushed = segment.flushed.max(segment.flushing);
+        for partition in table.iter_mut() {
+            partition.complete_flush();
         }
         Ok(())
     }
@@ -164,11 +163,11 @@ impl<D: Disk> SegmentFiles<D> {
             state.handles.mark_unflushed(*key, file);
             let active = |p: &&mut Partition<D>| *key == p.file_key(SegmentFile::Log);
             if let Some(partition) = table.partition(slot).filter(active) {
-                partition.on_flush_failed();
+                partition.health_mut().on_flush_failed();
             }
         }
         for slot in 0..table.slots().len() as u32 {
-            if table.partition(slot).is_some_and(|p| p.flush_failed) {
+            if table.partition(slot).is_some_and(|p| p.health().needs_rewrite()) {
                 self.buffer.mark_write_due(table, slot);
             }
         }

@@ -59,10 +59,11 @@ impl<D: Disk> FileRecycler<D> {
     pub(in crate::shard) fn reuse_window(&self, owner: PartitionKey) -> Duration {
         let table = self.table.borrow();
         // `max.compaction.lag.ms` is a deadline for erasing records, so such a topic's files are never kept.
-        let partition = table.by_key(owner).filter(|p| p.settings.max_compaction_lag_ms == u64::MAX);
+        let partition = table.by_key(owner).filter(|p| p.settings().max_compaction_lag_ms == u64::MAX);
         // Nor are files that may have holes.
-        let partition = partition.filter(|p| p.deferred.is_empty());
-        Duration::from_millis(partition.map_or(0, |p| p.settings.file_delete_delay_ms)).min(REUSE_WINDOW_MAX)
+        let partition = partition.filter(|p| p.deferred().is_empty());
+        Duration::from_millis(partition.map_or(0, |p| p.settings().file_delete_delay_ms))
+            .min(REUSE_WINDOW_MAX)
     }
 
     /// Like [`FileRecycler::delete_file`], for a file of a compacted or deleted partition. A `.log` file may first be

@@ -14,6 +14,7 @@ use crate::log::Segments;
 use crate::log::cleaner::{CleanLimits, Cleanable, CompactionInputs, Throttle, cleanable, is_due};
 use crate::log::scan::{CorruptBatch, HeaderScanner, Step};
 use crate::partition::hosted::Partition;
+use crate::shard::context::table::locks::MaintenanceGuard;
 use crate::shard::disk::space::admission::SpaceLevel;
 use crate::shard::read::fetched::FetchError;
 use crate::shard::write::backlog::read::Unreadable;
@@ -30,20 +31,19 @@ type FirstTimestamps = FxHashMap<(PartitionKey, Offset), i64>;
 /// Marks a compaction round as in progress. Releases the partition on drop, even if the task is cancelled.
 struct CleaningGuard<'a, D: Disk> {
     cleaner: &'a Cleaner<D>,
-    slot: u32,
+    _lock: MaintenanceGuard<'a>,
 }
 
 impl<'a, D: Disk> CleaningGuard<'a, D> {
-    fn begin(cleaner: &'a Cleaner<D>, slot: u32) -> CleaningGuard<'a, D> {
+    fn begin(cleaner: &'a Cleaner<D>, lock: MaintenanceGuard<'a>) -> CleaningGuard<'a, D> {
         cleaner.cleaning.set(true);
-        CleaningGuard { cleaner, slot }
+        CleaningGuard { cleaner, _lock: lock }
     }
 }
 
 impl<D: Disk> Drop for CleaningGuard<'_, D> {
     fn drop(&mut self) {
         self.cleaner.cleaning.set(false);
-        self.cleaner.table.unlock_closed_segments(self.slot);
     }
 }
 
@@ -92,19 +92,21 @@ impl<D: Disk> Cleaner<D> {
     async fn compact(&self, target: &CompactionTarget, throttle: &mut Throttle) {
         // A topic that has become compacted may have a backlog, and compaction reads whole files. The backfill can be
         // long, so it runs without the lock and the target is chosen again afterwards.
-        if self.table.borrow().by_key(target.key).is_some_and(|p| !p.deferred.is_empty()) {
+        if self.table.borrow().by_key(target.key).is_some_and(|p| !p.deferred().is_empty()) {
             if let Err(error) = self.backfiller.backfill_partition(target.slot, Unreadable::Fail).await {
                 self.handle_compaction_error(target, error.into()).await;
             }
             self.env.signals.ticked.wait().await;
             return;
         }
-        if self.table.try_lock_closed_segments(target.key) != Some(target.slot) {
+        let Some(lock) =
+            self.table.try_lock_closed_segments(target.key).filter(|lock| lock.slot() == target.slot)
+        else {
             // Retention is using the partition and will finish shortly.
             self.env.signals.ticked.wait().await;
             return;
-        }
-        let _cleaning = CleaningGuard::begin(self, target.slot);
+        };
+        let _cleaning = CleaningGuard::begin(self, lock);
         if let Err(error) = self.run_compaction_round(target, throttle).await {
             self.handle_compaction_error(target, error).await;
         }
@@ -120,7 +122,7 @@ impl<D: Disk> Cleaner<D> {
             self.env.stats().compaction_errors += 1;
             let until = self.clock.now().mono.after(ERROR_BACKOFF);
             if let Some(partition) = table.partition(target.slot) {
-                partition.compaction_retry_at = Some(until);
+                partition.schedule_mut().retry_compaction_at(until);
             }
         }
         if let CleanError::Corrupt { base, damaged } = error
@@ -162,15 +164,16 @@ impl<D: Disk> Cleaner<D> {
                     self.buffer.schedule_segment_write(&mut table, slot);
                     has_pending_writes = true;
                 }
-                let Some(partition) = table.partition(slot).filter(|p| p.settings.cleanup.compacts()) else {
+                let Some(partition) = table.partition(slot).filter(|p| p.settings().cleanup.compacts())
+                else {
                     continue;
                 };
-                let is_backing_off = partition.compaction_retry_at.is_some_and(|until| now.mono < until);
-                if is_backing_off || !partition.corrupt_ranges.is_empty() {
+                let is_backing_off = !partition.schedule().may_compact(now.mono);
+                if is_backing_off || !partition.corrupt_ranges().is_empty() {
                     uncleanable += 1;
                     continue;
                 }
-                partition.compaction_retry_at = None;
+                partition.schedule_mut().end_compaction_backoff();
                 partition.cleanable(trusted_time).filter(|(key, ..)| !self.reader.is_loading(*key))
             };
             let Some((key, part, limits)) = found else { continue };
@@ -199,7 +202,7 @@ impl<D: Disk> Cleaner<D> {
     ) -> Option<i64> {
         let bases: Vec<Offset> = {
             let table = self.table.borrow();
-            let written = &table.by_key(key)?.written;
+            let written = table.by_key(key)?.written();
             let dirty = |base: &Offset| *base < part.end && written.end_of(*base) > part.from;
             written.iter().map(|s| s.base).filter(dirty).collect()
         };
@@ -252,31 +255,35 @@ impl<D: Disk> Partition<D> {
     fn cleanable(&self, now: WallMs) -> Option<(PartitionKey, Cleanable, CleanLimits)> {
         // A task that is quiescing the partition polls once per tick. It would starve if an interrupted round could
         // restart immediately.
-        if self.lacks_records() || self.offline || self.flush_failed || self.pauses_compaction() {
+        if self.lacks_records()
+            || self.health().is_offline()
+            || self.health().needs_rewrite()
+            || self.pauses_compaction()
+        {
             return None;
         }
-        let limits = CleanLimits::from(&*self.settings);
-        let part = cleanable(&self.cleaner_input(&self.written), &limits, now);
-        (part.dirty_bytes > 0).then_some((self.key, part, limits))
+        let limits = CleanLimits::from(self.settings());
+        let part = cleanable(&self.cleaner_input(self.written()), &limits, now);
+        (part.dirty_bytes > 0).then_some((self.key(), part, limits))
     }
 
     /// Whether a rolled segment would become cleanable once it is fully written. In a log too quiet to fill a block,
     /// the batch that caused the roll, and so the end of the segment, would otherwise stay in memory indefinitely.
     fn has_more_to_clean(&self, now: WallMs) -> bool {
-        if !self.settings.cleanup.compacts() || self.head.active().base == self.written.active().base {
+        if !self.settings().cleanup.compacts() || self.head().active().base == self.written().active().base {
             return false;
         }
-        let limits = CleanLimits::from(&*self.settings);
+        let limits = CleanLimits::from(self.settings());
         let end = |segments| cleanable(&self.cleaner_input(segments), &limits, now).end;
-        end(&self.head) > end(&self.written)
+        end(self.head()) > end(self.written())
     }
 
     fn cleaner_input<'a>(&self, segments: &'a Segments) -> CompactionInputs<'a> {
         CompactionInputs {
             segments,
-            log_start: self.offsets.log_start(),
-            cleaned: self.cleaned,
-            last_stable: self.offsets.last_stable(),
+            log_start: self.offsets().log_start(),
+            cleaned: self.cleaned(),
+            last_stable: self.offsets().last_stable(),
         }
     }
 }

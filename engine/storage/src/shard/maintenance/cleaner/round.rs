@@ -74,24 +74,25 @@ impl<D: Disk> Cleaner<D> {
         let (round, groups, settings) = {
             let mut table = self.table.borrow_mut();
             let partition = table.partition(target.slot).ok_or(CleanError::Interrupted)?;
-            let settings = partition.settings.clone();
-            let mut round = Round::new(map, &partition.producers, trusted_time, settings.delete_retention_ms);
+            let settings = partition.shared_settings();
+            let mut round =
+                Round::new(map, partition.producers(), trusted_time, settings.delete_retention_ms);
             // A copied tombstone may be expired on arrival. It stays for one round, so that a follower which starts to
             // copy during that round cannot receive the older record alone.
             let mut removable_end = target.cleanable.from;
-            if partition.role == Role::Leader {
+            if partition.role() == Role::Leader {
                 removable_end =
-                    removable_end.min(partition.tombstones.replicated_end(partition.leader_epoch));
+                    removable_end.min(partition.tombstones().replicated_end(partition.leader_epoch()));
             }
-            if partition.role != Role::SoleReplica {
-                round.keep_for_followers(removable_end, &partition.epochs);
+            if partition.role() != Role::SoleReplica {
+                round.keep_for_followers(removable_end, partition.epochs());
             }
             let (noted, end) = (round.end(), target.cleanable.end);
             if noted > end {
                 return Err(CleanError::OffsetMapOverrun { noted, end });
             }
-            let (log_start, bytes) = (partition.offsets.log_start(), settings.segment_bytes);
-            let groups = groups(&partition.written, log_start, round.end(), bytes);
+            let (log_start, bytes) = (partition.offsets().log_start(), settings.segment_bytes);
+            let groups = groups(partition.written(), log_start, round.end(), bytes);
             (round, groups, settings)
         };
         let aborted = if planted(Bug::KeepAborted) { Vec::new() } else { aborted };
@@ -106,7 +107,7 @@ impl<D: Disk> Cleaner<D> {
             match written {
                 Ok(Some(segment)) => {
                     if let Some(partition) = self.table.borrow_mut().partition(target.slot) {
-                        partition.tombstones.note_removed(survivors.tally().expired_end);
+                        partition.tombstones_mut().note_removed(survivors.tally().expired_end);
                     }
                     let swap = Swap { segment: Some(segment), ..swap };
                     let cleaned = is_last.then_some(round.end());
@@ -140,7 +141,7 @@ impl<D: Disk> Cleaner<D> {
                 let mut table = self.table.borrow_mut();
                 let generation = self.checkpointer.generation();
                 let partition = table.partition(target.slot).ok_or(CleanError::Interrupted)?;
-                partition.checkpointed.is_closed_in_both(target.cleanable.end, generation)
+                partition.schedule().checkpointed().is_closed_in_both(target.cleanable.end, generation)
             };
             if is_closed {
                 return Ok(());
@@ -154,7 +155,7 @@ impl<D: Disk> Cleaner<D> {
 
     fn advance_cleaned_offset(&self, slot: u32, to: Offset) {
         if let Some(partition) = self.table.borrow_mut().partition(slot) {
-            partition.cleaned = partition.cleaned.max(to);
+            partition.advance_cleaned(to);
         }
     }
 
@@ -162,7 +163,7 @@ impl<D: Disk> Cleaner<D> {
     fn segments_to_clean(&self, target: &CompactionTarget, from: Offset, end: Offset) -> Vec<SegmentToClean> {
         let mut table = self.table.borrow_mut();
         let Some(partition) = table.partition(target.slot) else { return Vec::new() };
-        let written = &partition.written;
+        let written = partition.written();
         let segments = written.iter().take(written.len() - 1).map(|s| SegmentToClean {
             base: s.base,
             bytes: u64::from(s.bytes),
@@ -176,7 +177,7 @@ impl<D: Disk> Cleaner<D> {
     async fn aborted_txns_to_clean(&self, target: &CompactionTarget) -> Result<Vec<Aborted>, CleanError> {
         let log_start = {
             let mut table = self.table.borrow_mut();
-            table.partition(target.slot).ok_or(CleanError::Interrupted)?.offsets.log_start()
+            table.partition(target.slot).ok_or(CleanError::Interrupted)?.offsets().log_start()
         };
         let _reading = self.files.acquire_reader_permit().await;
         match self.reader.read_aborted_txns(target.key, log_start, target.cleanable.end).await {
@@ -288,7 +289,7 @@ impl<D: Disk> Cleaner<D> {
 
     fn cleaner_window(&self, target: &CompactionTarget, segment: &SegmentToClean) -> CleanerReadWindow {
         let table = self.table.borrow();
-        let epochs = table.by_key(target.key).map(|p| p.epochs.clone()).unwrap_or_default();
+        let epochs = table.by_key(target.key).map(|p| p.epochs().clone()).unwrap_or_default();
         CleanerReadWindow::new(segment.base, segment.bytes, segment.end, epochs)
     }
 
@@ -317,7 +318,9 @@ impl<D: Disk> Cleaner<D> {
                 let partition = table.partition(target.slot);
                 let is_paused = partition.as_ref().is_some_and(|p| p.pauses_compaction());
                 let is_eligible = partition.is_some_and(|p| {
-                    p.settings.cleanup.compacts() && !p.quarantined && p.corrupt_ranges.is_empty()
+                    p.settings().cleanup.compacts()
+                        && !p.health().is_quarantined()
+                        && p.corrupt_ranges().is_empty()
                 }) && !is_paused;
                 let is_low_on_space = self.space.space_level() != SpaceLevel::Plenty;
                 let settings = self.settings.get();

@@ -22,8 +22,7 @@ use crate::log::CorruptRanges;
 use crate::log::cleaner::{SWAP_BYTES_MAX, Swap};
 use crate::log::names::{DELETED_SUFFIX, SegmentFile};
 use crate::partition::assignment::HostedPartition;
-use crate::partition::cursors::ReadCursors;
-use crate::partition::hosted::SwapState;
+use crate::partition::revision::SwapState;
 use crate::partition::stored::PartitionState;
 use crate::shard::context::env::UNKNOWN_TOPIC;
 use crate::shard::startup::recovery::error::LossPolicy;
@@ -235,21 +234,9 @@ impl<D: Disk> Cleaner<D> {
             self.segment_reader.invalidate_read_caches(swap.key);
             let Some(partition) = table.partition(slot) else { return false };
             let segment = swap.segment.as_ref().expect("a committed swap has a segment");
-            // Records removed by compaction must not be served from memory either.
-            partition.tail.evict_below(swap.end);
-            // The cursors are positions in the replaced files.
-            partition.cursors = ReadCursors::default();
-            clear_corrupt_ranges(&mut partition.corrupt_ranges, swap);
-            partition.aborted.forget(swap.base, swap.end);
-            for segments in [&mut partition.written, &mut partition.head] {
-                assert!(
-                    segments.replace(segment, swap.end),
-                    "{}: segments changed during compaction",
-                    swap.key
-                );
-            }
-            partition.forget_compacted_aborts();
-            partition.cleaned = partition.cleaned.max(cleaned.unwrap_or(Offset::ZERO));
+            clear_corrupt_ranges(partition.corrupt_ranges_mut(), swap);
+            partition.replace_segments(swap.base..swap.end, segment);
+            partition.advance_cleaned(cleaned.unwrap_or(Offset::ZERO));
         }
         self.set_swap_state(slot, SwapState::Idle);
         for _ in 0..CHECKPOINTS {
@@ -269,8 +256,7 @@ impl<D: Disk> Cleaner<D> {
     fn set_swap_state(&self, slot: u32, swap: SwapState) {
         let mut table = self.table.borrow_mut();
         if let Some(partition) = table.partition(slot) {
-            partition.swap = swap;
-            partition.revision += 1;
+            partition.files_mut().advance_swap(swap);
         }
         drop(table);
         self.env.signals.files.notify();

@@ -73,7 +73,7 @@ impl<D: Disk> Retention<D> {
                     return Err(DeleteRecordsError::Offline);
                 }
                 // A concurrent operation may have advanced the offset further.
-                Ok(table.by_key(request.key).map_or(start, |p| p.offsets.log_start().max(start)))
+                Ok(table.by_key(request.key).map_or(start, |p| p.offsets().log_start().max(start)))
             })
             .collect()
     }
@@ -110,16 +110,16 @@ impl<D: Disk> Retention<D> {
                     false => DeleteRecordsError::UnknownPartition,
                 })?;
                 let partition = table.partition(slot).ok_or(DeleteRecordsError::UnknownPartition)?;
-                let high_watermark = committed_end(&partition.offsets);
+                let high_watermark = committed_end(partition.offsets());
                 let asked = request.before.unwrap_or(high_watermark);
                 if asked < Offset::ZERO || asked > high_watermark {
                     return Err(DeleteRecordsError::OutOfRange { asked, high_watermark });
                 }
-                if asked <= partition.offsets.log_start() {
-                    return Ok((partition.offsets.log_start(), None));
+                if asked <= partition.offsets().log_start() {
+                    return Ok((partition.offsets().log_start(), None));
                 }
                 if planted(Bug::LogStartInMemory) {
-                    partition.offsets.raise_log_start(asked);
+                    partition.raise_log_start(asked);
                     return Ok((asked, None));
                 }
                 let now = self.clock.now().wall;

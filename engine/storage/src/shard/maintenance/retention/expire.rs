@@ -6,6 +6,7 @@ use base::{Bug, Now, Offset, PartitionKey, WallMs, planted};
 use super::state::Retention;
 use crate::log::names::{CLEANED_SUFFIX, COPIED_SUFFIX, DELETED_SUFFIX, SegmentFile};
 use crate::log::retention::{self, RetentionLimits};
+use crate::shard::write::buffer::write_guard::WriteGuard;
 
 impl<D: Disk> Retention<D> {
     /// Applies `retention.ms` and `retention.bytes` to every partition. Call it every
@@ -28,14 +29,17 @@ impl<D: Disk> Retention<D> {
     }
 
     async fn apply_partition_retention(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
-        if self.table.borrow().by_key(key).is_some_and(|p| p.is_quarantined_follower() || p.incomplete) {
+        if self
+            .table
+            .borrow()
+            .by_key(key)
+            .is_some_and(|p| p.is_quarantined_follower() || p.health().is_incomplete())
+        {
             return Ok(());
         }
         // If compaction holds the lock, skip the partition until the next pass.
-        let Some(slot) = self.table.try_lock_closed_segments(key) else { return Ok(()) };
-        let retained = self.apply_retention_locked(key, now).await;
-        self.table.unlock_closed_segments(slot);
-        retained
+        let Some(_guard) = self.table.try_lock_closed_segments(key) else { return Ok(()) };
+        self.apply_retention_locked(key, now).await
     }
 
     async fn apply_retention_locked(&self, key: PartitionKey, now: Now) -> DiskResult<()> {
@@ -47,19 +51,20 @@ impl<D: Disk> Retention<D> {
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             let idle_ms = self.producer_expiration_ms.get();
             let idle_ms = if planted(Bug::ExpireProducersTooSoon) { 0 } else { idle_ms };
-            partition.producers.expire(trusted_time, idle_ms);
-            let limits = RetentionLimits::from(&*partition.settings);
-            let (start, high_watermark) = (partition.offsets.log_start(), partition.offsets.high_watermark());
+            partition.expire_producers(trusted_time, idle_ms);
+            let limits = RetentionLimits::from(partition.settings());
+            let (start, high_watermark) =
+                (partition.offsets().log_start(), partition.offsets().high_watermark());
             let fast_ms = if planted(Bug::RetainByFastClock) { 7_200_000 } else { 0 };
             let (time, mut limits) = (WallMs(trusted_time.0 + fast_ms), limits);
             if planted(Bug::RetainTooLittle) {
                 limits.bytes = limits.bytes.map(|bytes| bytes / 4);
             }
             let plan_for = |segments| retention::plan(segments, start, high_watermark, time, limits);
-            match plan_for(&partition.written) {
+            match plan_for(partition.written()) {
                 Some(plan) => (slot, plan),
                 None => {
-                    if plan_for(&partition.head).is_some() {
+                    if plan_for(partition.head()).is_some() {
                         self.buffer.schedule_segment_write(&mut table, slot);
                     }
                     return Ok(());
@@ -82,10 +87,10 @@ impl<D: Disk> Retention<D> {
             let mut table = self.table.borrow_mut();
             let Some(slot) = table.slot(key) else { return Ok(()) };
             let Some(partition) = table.partition(slot) else { return Ok(()) };
-            if std::mem::replace(&mut partition.orphans_deleted, true) {
+            if !partition.schedule_mut().take_orphan_cleanup() {
                 return Ok(());
             }
-            partition.written.iter().next().map_or(Offset::ZERO, |s| s.base)
+            partition.written().iter().next().map_or(Offset::ZERO, |s| s.base)
         };
         for entry in self.env.disk.list(&FileName::partition_dir(key)).await? {
             let name = entry.name.base();
@@ -101,16 +106,17 @@ impl<D: Disk> Retention<D> {
     /// Rolls an active segment whose records have all expired. Returns false if the partition has pending writes; the
     /// next retention pass tries again.
     async fn roll_expired_segment(&self, slot: u32, now: Now) -> DiskResult<bool> {
-        {
+        let guard = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(false) };
-            if partition.writing || partition.log_end() != partition.written.end() {
+            let is_written = partition.log_end() == partition.written().end();
+            let Some(lock) = is_written.then(|| partition.locks().try_lock_writes()).flatten() else {
                 self.buffer.schedule_segment_write(&mut table, slot);
                 return Ok(false);
-            }
-            partition.head.roll(now);
-            partition.writing = true;
-        }
+            };
+            partition.roll_head(now);
+            WriteGuard::new(&self.buffer, slot, lock)
+        };
         let finished = self.writer.finish_segment(slot).await;
         if let Err(error) = &finished {
             self.recycler.record_if_timed_out(error);
@@ -118,10 +124,9 @@ impl<D: Disk> Retention<D> {
         if finished.is_ok()
             && let Some(partition) = self.table.borrow_mut().partition(slot)
         {
-            partition.written.roll(now);
-            partition.roll_segment(partition.written.active().base);
+            partition.roll_written(now);
         }
-        self.buffer.unlock_partition_writes(slot);
+        guard.unlock();
         finished.map(|()| true)
     }
 
@@ -129,25 +134,17 @@ impl<D: Disk> Retention<D> {
         let (dropped, incomplete) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
-            // A segment is deleted if the next one starts at or below the log start offset.
-            let first = partition.written.find(below).map_or(below, |s| s.base);
-            let dropped = partition.written.drop_before(first);
-            partition.head.drop_before(first);
-            partition.epochs.truncate_from_start(below);
-            partition.corrupt_ranges.drop_before(first);
-            partition.aborted.forget(Offset::ZERO, first);
+            let (dropped, first) = partition.drop_segments_below(below);
             self.segment_reader.invalidate_read_caches(key);
             self.env.stats().segments_dropped += dropped.len() as u64;
-            let deferred = partition.deferred.as_slice().iter().map(|range| range.segment);
+            let deferred = partition.deferred().as_slice().iter().map(|range| range.segment);
             (dropped, deferred.take_while(|base| *base < first).collect::<Vec<_>>())
         };
         // A backfill write in flight must not reach a file that another partition has reused.
-        let is_backfilling = self.table.borrow().by_key(key).is_some_and(|p| p.backfilling);
+        let is_backfilling = self.table.borrow().by_key(key).is_some_and(|p| p.locks().is_backfilling());
         if is_backfilling {
-            if !self.buffer.lock_partition_writes(slot).await {
-                return Ok(());
-            }
-            self.buffer.unlock_partition_writes(slot);
+            let Some(guard) = self.buffer.lock_partition_writes(slot).await else { return Ok(()) };
+            guard.unlock();
         }
         let dir = FileName::partition_dir(key);
         let entries = self.env.disk.list(&dir).await?;

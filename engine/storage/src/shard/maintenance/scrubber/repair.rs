@@ -51,10 +51,10 @@ impl<D: Disk> Scrubber<D> {
     /// compaction.
     pub fn ranges_to_repair(&self) -> BTreeMap<PartitionKey, Vec<CorruptRange>> {
         let mut ranges: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for partition in self.table.borrow().unhealthy_partitions().filter(|p| !p.incomplete) {
-            for range in partition.corrupt_ranges.as_slice() {
-                if range.end > partition.offsets.log_start() || partition.settings.cleanup.compacts() {
-                    ranges.entry(partition.key).or_default().push(*range);
+        for partition in self.table.borrow().unhealthy_partitions().filter(|p| !p.health().is_incomplete()) {
+            for range in partition.corrupt_ranges().as_slice() {
+                if range.end > partition.offsets().log_start() || partition.settings().cleanup.compacts() {
+                    ranges.entry(partition.key()).or_default().push(*range);
                 }
             }
         }
@@ -65,11 +65,11 @@ impl<D: Disk> Scrubber<D> {
     pub fn corrupt_ranges(&self, key: PartitionKey) -> Vec<CorruptRange> {
         let Ok(partition) = self.table.hosted(key) else { return Vec::new() };
         partition
-            .corrupt_ranges
+            .corrupt_ranges()
             .as_slice()
             .iter()
             .copied()
-            .filter(|range| range.end > partition.offsets.log_start())
+            .filter(|range| range.end > partition.offsets().log_start())
             .collect()
     }
 
@@ -80,19 +80,18 @@ impl<D: Disk> Scrubber<D> {
     /// See [`RepairError`].
     pub async fn repair(&self, key: PartitionKey, piece: &[u8]) -> Result<Option<CorruptRange>, RepairError> {
         let first = BatchHeader::peek(piece).ok_or(RepairMismatch::Short)?.base_offset();
-        let slot = {
+        let guard = {
             let known = self.table.borrow().slot(key).is_some();
             if !known {
                 return Err(RepairError::UnknownPartition);
             }
             self.table.try_lock_closed_segments(key).ok_or(RepairError::Busy)?
         };
+        let slot = guard.slot();
         let repaired = self.repair_locked(slot, key, first, piece).await;
-        if let Some(partition) = self.table.borrow_mut().partition(slot).filter(|p| p.is_being_copied) {
-            // The copy may have the corrupt bytes, so it must start again.
-            partition.revision += 1;
+        if let Some(partition) = self.table.borrow_mut().partition(slot) {
+            partition.files_mut().on_repair();
         }
-        self.table.unlock_closed_segments(slot);
         repaired
     }
 
@@ -107,16 +106,20 @@ impl<D: Disk> Scrubber<D> {
             let table = self.table.borrow();
             let partition = table.by_key(key).ok_or(RepairError::UnknownPartition)?;
             let quarantined = partition
-                .corrupt_ranges
+                .corrupt_ranges()
                 .holding(first)
-                .filter(|range| range.first == first || partition.gaps);
+                .filter(|range| range.first == first || partition.may_have_gaps());
             let range = *quarantined.ok_or(RepairError::NotCorrupt(first))?;
-            let patch = repair::fit(&range, piece, partition.gaps, &partition.epochs)?;
+            let patch = repair::fit(&range, piece, partition.may_have_gaps(), partition.epochs())?;
             // Only an exact fit shows that the peer compacted the range in the same way.
-            if partition.gaps && patch.rest.is_some() && !is_independent_of_compaction(piece, range.first) {
+            if partition.may_have_gaps()
+                && patch.rest.is_some()
+                && !is_independent_of_compaction(piece, range.first)
+            {
                 return Err(RepairError::Partial);
             }
-            let deferred = partition.deferred.overlapping(range.segment, patch.position..patch.end_position);
+            let deferred =
+                partition.deferred().overlapping(range.segment, patch.position..patch.end_position);
             (range, patch, !deferred.is_empty())
         };
         if range.cause == CorruptionCause::Missing {
@@ -175,8 +178,8 @@ impl<D: Disk> Scrubber<D> {
         let active = {
             let mut table = self.table.borrow_mut();
             let partition = table.partition(slot).ok_or(RepairError::UnknownPartition)?;
-            let active = partition.segment.index.base() == source.base;
-            if active && (partition.flush_failed || blocks_end > partition.segment.flushed) {
+            let active = partition.segment().index.base() == source.base;
+            if active && (partition.health().needs_rewrite() || blocks_end > partition.segment().flushed) {
                 return Err(RepairError::Busy);
             }
             active
@@ -242,11 +245,11 @@ impl<D: Disk> Scrubber<D> {
     fn mark_range_repaired(&self, slot: u32, range: &CorruptRange, patch: &Patch) {
         let mut table = self.table.borrow_mut();
         let Some(partition) = table.partition(slot) else { return };
-        let key = partition.key;
-        if partition.corrupt_ranges.remove(range.first).is_some()
+        let key = partition.key();
+        if partition.corrupt_ranges_mut().remove(range.first).is_some()
             && let Some(rest) = patch.rest
         {
-            partition.corrupt_ranges.add(rest);
+            partition.corrupt_ranges_mut().add(rest);
         }
         self.env.stats().repaired_bytes += patch.end_position - patch.position;
         tracing::info!(

@@ -72,7 +72,7 @@ impl<D: Disk> Scrubber<D> {
         if let Some((_, bytes)) = self.total.get().filter(|(at, _)| now.since(*at) < age_max) {
             return bytes;
         }
-        let bytes = table.iter().map(|p| p.written.bytes()).sum();
+        let bytes = table.iter().map(|p| p.written().bytes()).sum();
         self.total.set(Some((now, bytes)));
         bytes
     }
@@ -180,7 +180,7 @@ impl<D: Disk> Scrubber<D> {
         let first_in = |key, from: ScrubPosition| {
             let partition = table.by_key(key)?;
             let same = |base, bytes| key == from.key && base == from.segment && from.position < bytes;
-            partition.written.iter().filter(|s| s.bytes > 0).find_map(|s| {
+            partition.written().iter().filter(|s| s.bytes > 0).find_map(|s| {
                 if same(s.base, u64::from(s.bytes)) {
                     return Some(from);
                 }
@@ -194,8 +194,8 @@ impl<D: Disk> Scrubber<D> {
             return Some(here);
         }
         // This visits every partition, but `STEP_COST_MIN` bounds how often.
-        let later = table.iter().filter(|p| p.key > at.key && p.written.bytes() > 0);
-        let next = later.map(|p| p.key).min()?;
+        let later = table.iter().filter(|p| p.key() > at.key && p.written().bytes() > 0);
+        let next = later.map(|p| p.key()).min()?;
         first_in(next, ScrubPosition::start_of(next))
     }
 
@@ -206,7 +206,7 @@ impl<D: Disk> Scrubber<D> {
         at: ScrubPosition,
         reread_bytes: &Cell<u64>,
     ) -> Result<(u64, Offset), FetchError> {
-        let revision = self.table.hosted(at.key)?.revision;
+        let revision = self.table.hosted(at.key)?.revision();
         let mut source = match self.segment_reader.open_source(at.key, at.segment).await {
             Ok(source) => source,
             Err(FetchError::Disk(error)) => {
@@ -272,14 +272,14 @@ impl<D: Disk> Scrubber<D> {
         let result =
             self.verifier.verify_range(&source, u64::from(range.position), range.first, |_, _| false).await?;
         let mut table = self.table.borrow_mut();
-        let gaps = table.by_key(source.key).is_some_and(|p| p.gaps);
+        let gaps = table.by_key(source.key).is_some_and(|p| p.may_have_gaps());
         // In a log with offset gaps, the last offsets of the range may not exist.
         let ends = |next| next == range.end || (gaps && next <= range.end);
         let is_valid =
             matches!(result, RangeVerification::Valid { position, next } if position == end && ends(next));
-        let same = table.by_key(source.key).is_some_and(|p| p.revision == source.revision);
+        let same = table.by_key(source.key).is_some_and(|p| p.revision() == source.revision);
         let slot = table.slot(source.key).filter(|_| is_valid && same);
-        let removed = slot.and_then(|slot| table.partition(slot)?.corrupt_ranges.remove(range.first));
+        let removed = slot.and_then(|slot| table.partition(slot)?.corrupt_ranges_mut().remove(range.first));
         if removed.is_some() {
             tracing::info!(
                 topic = %self.env.topic_name(source.key),

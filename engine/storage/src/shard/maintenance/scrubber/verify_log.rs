@@ -14,23 +14,23 @@ impl<D: Disk> Scrubber<D> {
     /// # Errors
     /// The disk failed, or the partition is not in leader epoch `epoch`.
     pub async fn verify_log(&self, key: PartitionKey, epoch: LeaderEpoch) -> Result<bool, FetchError> {
-        let end = self.table.hosted(key)?.written.end();
+        let end = self.table.hosted(key)?.written().end();
         let mut from = Offset::ZERO;
         loop {
             {
                 let partition = self.table.hosted(key)?;
-                let log_start = partition.offsets.log_start();
-                if partition.leader_epoch != epoch {
+                let log_start = partition.offsets().log_start();
+                if partition.leader_epoch() != epoch {
                     return Err(FetchError::Moved);
                 }
                 if partition.lacks_records()
-                    || partition.offline
-                    || partition.corrupt_ranges.after(log_start).is_some()
+                    || partition.health().is_offline()
+                    || partition.corrupt_ranges().after(log_start).is_some()
                 {
                     return Ok(false);
                 }
                 from = from.max(log_start);
-                if from >= end.min(partition.written.end()) {
+                if from >= end.min(partition.written().end()) {
                     return Ok(true);
                 }
             }
@@ -49,7 +49,7 @@ impl<D: Disk> Scrubber<D> {
 
     /// Checks a segment from the batch that holds `from`. Returns its end offset, or `None` if it is corrupt.
     async fn verify_segment(&self, key: PartitionKey, from: Offset) -> Result<Option<Offset>, FetchError> {
-        let base = self.table.hosted(key)?.written.find(from).map_or(from, |segment| segment.base);
+        let base = self.table.hosted(key)?.written().find(from).map_or(from, |segment| segment.base);
         let source = self.verifier.open_source_or_quarantine(key, base).await?;
         let (position, next) = self.verifier.find_valid_start(&source, from).await?;
         match self.verifier.verify_range(&source, position, next, |_, _| self.health.is_stopping()).await? {

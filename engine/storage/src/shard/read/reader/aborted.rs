@@ -18,7 +18,6 @@ use crate::log::ProducerTable;
 use crate::log::index::{AbortedIndex, AbortedTxn, Entry, GROUP_ENTRIES};
 use crate::log::names::SegmentFile;
 use crate::partition::hosted::Partition;
-use crate::shard::context::table::state::PartitionTable;
 use crate::shard::read::fetched::FetchError;
 
 /// The part of a segment's transaction index that is on disk.
@@ -28,18 +27,6 @@ struct StoredTxnIndex {
     /// The segment's end offset (exclusive), or `None` for the active segment.
     end: Option<Offset>,
     index: AbortedIndex,
-}
-
-/// Releases a partition to retention and compaction, even if the fetch that holds it is cancelled.
-struct MaintenanceGuard<'a, D: Disk> {
-    table: &'a PartitionTable<D>,
-    slot: u32,
-}
-
-impl<D: Disk> Drop for MaintenanceGuard<'_, D> {
-    fn drop(&mut self) {
-        self.table.unlock_closed_segments(self.slot);
-    }
 }
 
 /// Collects the aborted transactions that overlap `from..end`. Entries must be visited in marker order.
@@ -73,17 +60,17 @@ impl AbortedTxnCollector {
 impl<D: Disk> Partition<D> {
     /// Whether the producer state in memory includes every transaction with an abort marker at or after `from`.
     pub(super) fn has_aborted_txns_in_memory(&self, from: Offset) -> bool {
-        from >= self.producers.ends_known_from() || self.has_empty_txn_indexes()
+        from >= self.producers().ends_known_from() || self.has_empty_txn_indexes()
     }
 
     /// Whether the transaction indexes of all segments are empty.
     fn has_empty_txn_indexes(&self) -> bool {
-        self.aborted.is_empty() && self.segment.index.aborted.is_empty()
+        self.aborted().is_empty() && self.segment().index.aborted.is_empty()
     }
 
     fn collect_aborted_from_memory(&self, found: &mut AbortedTxnCollector) {
-        let from = found.next.max(self.producers.ends_known_from());
-        let _ = self.producers.aborted_from(from).all(|transaction| found.visit(transaction));
+        let from = found.next.max(self.producers().ends_known_from());
+        let _ = self.producers().aborted_from(from).all(|transaction| found.visit(transaction));
     }
 }
 
@@ -97,7 +84,8 @@ impl<D: Disk> LogReader<D> {
     ) -> Option<Vec<AbortedTxn>> {
         let table = self.table.borrow();
         let mut found = AbortedTxnCollector::new(from, end);
-        if let Some(partition) = table.by_key(key).filter(|partition| partition.producers.has_transactions())
+        if let Some(partition) =
+            table.by_key(key).filter(|partition| partition.producers().has_transactions())
         {
             if !partition.has_aborted_txns_in_memory(from) {
                 return None;
@@ -132,8 +120,8 @@ impl<D: Disk> LogReader<D> {
             seen = Some(part);
         }
         let partition = self.table.hosted(key)?;
-        let known_from = partition.producers.ends_known_from();
-        let mut held = partition.segment.index.aborted.held().filter(|held| held.last < known_from);
+        let known_from = partition.producers().ends_known_from();
+        let mut held = partition.segment().index.aborted.held().filter(|held| held.last < known_from);
         if held.all(|transaction| found.visit(transaction)) {
             partition.collect_aborted_from_memory(&mut found);
         }
@@ -147,14 +135,14 @@ impl<D: Disk> LogReader<D> {
         next: Offset,
     ) -> Result<Option<StoredTxnIndex>, FetchError> {
         let partition = self.table.hosted(key)?;
-        let known_from = partition.producers.ends_known_from();
-        let first = partition.written.find(next).map_or(next, |segment| segment.base);
-        let closed = partition.aborted.range(first, known_from).next();
+        let known_from = partition.producers().ends_known_from();
+        let first = partition.written().find(next).map_or(next, |segment| segment.base);
+        let closed = partition.aborted().range(first, known_from).next();
         let closed = closed.map(|(base, index)| {
-            let end = Some(partition.written.end_of(base));
+            let end = Some(partition.written().end_of(base));
             StoredTxnIndex { base, end, index: index.clone() }
         });
-        let index = &partition.segment.index;
+        let index = &partition.segment().index;
         let active = StoredTxnIndex { base: index.base(), end: None, index: index.aborted.on_disk() };
         let is_wanted = active.index.entries > 0 && active.base < known_from;
         Ok(closed.or(is_wanted.then_some(active)))
@@ -174,7 +162,7 @@ impl<D: Disk> LogReader<D> {
                 tracing::warn!(topic = %self.env.topic_name(key), partition = %key, %error, "transaction index is corrupt or unreadable; scanning its segment instead");
                 found.transactions.truncate(before.0);
                 found.next = before.1;
-                let end = part.end.unwrap_or(self.table.hosted(key)?.written.end());
+                let end = part.end.unwrap_or(self.table.hosted(key)?.written().end());
                 let producers = self.producers_at(key, part.base, end).await?;
                 self.restore_txn_index(key, part, &producers).await;
                 Ok(producers.aborted_from(found.next).all(|transaction| found.visit(transaction)))
@@ -193,14 +181,13 @@ impl<D: Disk> LogReader<D> {
             && part.index.sums.has_any()
             && groups.all(|(group, entries)| part.index.sums.holds(group, entries));
         let is_current = self.table.hosted(key).is_ok_and(|partition| {
-            partition.aborted.of(part.base) == Some(&part.index)
-                && part.end > Some(partition.offsets.log_start())
+            partition.aborted().of(part.base) == Some(&part.index)
+                && part.end > Some(partition.offsets().log_start())
         });
         if !is_original || !is_current || self.env.settings().read_only {
             return;
         }
-        let Some(slot) = self.table.try_lock_closed_segments(key) else { return };
-        let _guard = MaintenanceGuard { table: &self.table, slot };
+        let Some(_guard) = self.table.try_lock_closed_segments(key) else { return };
         let file = FileName::partition_dir(key).join(SegmentFile::TxnIndex.name(part.base));
         match self.env.disk.replace(&file, bytes).await {
             Ok(()) => tracing::info!(%file, "restored a transaction index from its segment"),
@@ -215,7 +202,7 @@ impl<D: Disk> LogReader<D> {
         part: &StoredTxnIndex,
         found: &mut AbortedTxnCollector,
     ) -> Result<bool, DiskError> {
-        let revision = self.table.borrow().by_key(key).map_or(0, |partition| partition.revision);
+        let revision = self.table.borrow().by_key(key).map_or(0, |partition| partition.revision());
         let file = self.segment_reader.read_handle(key, revision, part.base, SegmentFile::TxnIndex).await?;
         let corrupt_index = || {
             let name = FileName::partition_dir(key).join(SegmentFile::TxnIndex.name(part.base));

@@ -32,7 +32,7 @@ impl<D: Disk> LogReader<D> {
         loop {
             self.env.disk.give_way().await;
             let partition = self.table.hosted(source.key)?;
-            let (next, gaps, epochs) = (checked.next, partition.gaps, &partition.epochs);
+            let (next, gaps, epochs) = (checked.next, partition.may_have_gaps(), partition.epochs());
             let expectation = Expectation { next, below: source.end_offset, gaps, epochs };
             let (at, left) = (start + checked.bytes as u64, bytes - checked.bytes);
             let more = integrity::check(

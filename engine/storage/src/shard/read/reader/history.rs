@@ -45,8 +45,8 @@ impl<D: Disk> LogReader<D> {
     #[must_use]
     pub fn epoch_at(&self, key: PartitionKey, offset: Offset) -> Option<LeaderEpoch> {
         let table = self.table.borrow();
-        let partition = table.by_key(key).filter(|p| offset < p.offsets.high_watermark())?;
-        partition.epochs.epoch_of(offset)
+        let partition = table.by_key(key).filter(|p| offset < p.offsets().high_watermark())?;
+        partition.epochs().epoch_of(offset)
     }
 
     /// Returns a partition's producers sorted by ID. There are at most [`crate::log::producers::PRODUCERS_MAX`].
@@ -64,7 +64,7 @@ impl<D: Disk> LogReader<D> {
             coordinator_epoch: entry.coordinator_epoch,
             txn_first_offset: entry.txn_first_offset,
         };
-        Ok(partition.producers.sorted().into_iter().map(view).collect())
+        Ok(partition.producers().sorted().into_iter().map(view).collect())
     }
 }
 
@@ -73,7 +73,7 @@ impl<D: Disk> LogReader<D> {
 /// This uses the log end offset, because a new leader's high watermark can briefly lag the previous leader's. A
 /// consumer between the two would otherwise detect a false truncation, and reread or skip records.
 pub(super) fn epoch_end_in<D: Disk>(partition: &Partition<D>, requested: LeaderEpoch) -> Option<EpochEnd> {
-    epoch_end(&partition.epochs, requested, partition.leader_epoch, partition.log_end())
+    epoch_end(partition.epochs(), requested, partition.leader_epoch(), partition.log_end())
 }
 
 /// Returns the end offset of the `requested` epoch in a log that ends at `end`. The `current` epoch exists even before

@@ -57,12 +57,12 @@ impl<D: Disk> LogReader<D> {
             return Err(FetchError::OutOfRange(bounds));
         }
         let (bytes, is_hot) = (bytes_from(partition, from), is_in_memory(partition, from));
-        if isolation == Isolation::ReadUncommitted || !partition.producers.has_transactions() {
+        if isolation == Isolation::ReadUncommitted || !partition.producers().has_transactions() {
             return Ok(PeekResult { bytes, is_in_memory: is_hot, ..empty });
         }
         let bytes = match from < bounds.last_stable {
             // Exclude the bytes above the last stable offset, as far as they are in memory.
-            true => bytes.saturating_sub(partition.tail.bytes_from(bounds.last_stable)).max(1),
+            true => bytes.saturating_sub(partition.tail().bytes_from(bounds.last_stable)).max(1),
             false => 0,
         };
         Ok(PeekResult { bytes, is_in_memory: is_hot && partition.has_aborted_txns_in_memory(from), ..empty })
@@ -72,7 +72,7 @@ impl<D: Disk> LogReader<D> {
     #[must_use]
     pub fn bytes_in_memory(&self, key: PartitionKey, from: Offset, end: Offset) -> Option<usize> {
         let table = self.table.borrow();
-        let batches = table.by_key(key)?.tail.iter_from(from).take_while(|batch| batch.base_offset < end);
+        let batches = table.by_key(key)?.tail().iter_from(from).take_while(|batch| batch.base_offset < end);
         batches.map(|batch| batch.bytes as usize).reduce(|sum, bytes| sum + bytes)
     }
 
@@ -87,17 +87,17 @@ impl<D: Disk> LogReader<D> {
 }
 
 fn is_in_memory<D: Disk>(partition: &Partition<D>, from: Offset) -> bool {
-    from >= partition.offsets.high_watermark()
-        || partition.tail.first_offset().is_some_and(|first| first <= from)
+    from >= partition.offsets().high_watermark()
+        || partition.tail().first_offset().is_some_and(|first| first <= from)
 }
 
 fn bytes_from<D: Disk>(partition: &Partition<D>, from: Offset) -> u64 {
-    if from >= partition.offsets.high_watermark() {
+    if from >= partition.offsets().high_watermark() {
         return 0;
     }
-    if partition.tail.first_offset().is_some_and(|first| first <= from) {
-        return partition.tail.bytes_from(from);
+    if partition.tail().first_offset().is_some_and(|first| first <= from) {
+        return partition.tail().bytes_from(from);
     }
-    let segments = partition.written.iter().rev().take_while(|s| partition.written.end_of(s.base) > from);
-    segments.map(|s| u64::from(s.bytes)).sum::<u64>() + partition.tail.unwritten_bytes() as u64
+    let segments = partition.written().iter().rev().take_while(|s| partition.written().end_of(s.base) > from);
+    segments.map(|s| u64::from(s.bytes)).sum::<u64>() + partition.tail().unwritten_bytes() as u64
 }

@@ -12,7 +12,8 @@ use crate::log::index::AbortedTxn;
 use crate::log::integrity;
 use crate::log::scan::{self, Budget, CorruptBatch, ExpectedBatch, HeaderScanner, Located};
 use crate::partition::cursors::ReadCursor;
-use crate::partition::hosted::{Partition, SwapState};
+use crate::partition::hosted::Partition;
+use crate::partition::revision::SwapState;
 use crate::shard::read::fetched::{FetchError, FetchedBatches, Isolation, LogBounds, MemoryRead, ReaderKind};
 use crate::shard::read::segment_reader::range::ReadRange;
 use crate::shard::read::segment_reader::source::SegmentSource;
@@ -120,12 +121,12 @@ impl<D: Disk> LogReader<D> {
             let table = self.table.borrow();
             // Deleting a segment also deletes its transaction index, so the list may be incomplete.
             if let Some(partition) =
-                table.by_key(key).filter(|partition| from < partition.offsets.log_start())
+                table.by_key(key).filter(|partition| from < partition.offsets().log_start())
             {
                 return Err(FetchError::OutOfRange(LogBounds::of(partition)));
             }
             // Compaction removes aborted records together with their index entries, so retry if it ran meanwhile.
-            if table.by_key(key).is_none_or(|partition| partition.revision == revision) {
+            if table.by_key(key).is_none_or(|partition| partition.revision() == revision) {
                 return read;
             }
         }
@@ -165,7 +166,7 @@ impl<D: Disk> LogReader<D> {
                 Err(bounds) => bounds,
             };
             let budget = Budget { max_bytes, at_least_one, below: reader.end(&bounds) };
-            let revision = self.table.hosted(key)?.revision;
+            let revision = self.table.hosted(key)?.revision();
             let read = self
                 .read_at_stable_revision(key, async || self.read_from_segment(key, next, budget).await)
                 .await;
@@ -180,7 +181,7 @@ impl<D: Disk> LogReader<D> {
                 return Err(FetchError::OutOfRange(now));
             }
             // The reader's end offset belongs to the previous revision of the log. A batch may now straddle it.
-            if self.table.hosted(key)?.revision != revision {
+            if self.table.hosted(key)?.revision() != revision {
                 next = from;
                 continue;
             }
@@ -209,7 +210,7 @@ impl<D: Disk> LogReader<D> {
             let before = self.wait_for_segment_swap(key).await?;
             let result = read().await;
             let table = self.table.borrow();
-            if table.by_key(key).is_none_or(|partition| partition.revision == before) {
+            if table.by_key(key).is_none_or(|partition| partition.revision() == before) {
                 return result;
             }
         }
@@ -220,8 +221,8 @@ impl<D: Disk> LogReader<D> {
         loop {
             let wait = {
                 let partition = self.table.hosted(key)?;
-                match partition.swap {
-                    SwapState::Idle => return Ok(partition.revision),
+                match partition.files().swap() {
+                    SwapState::Idle => return Ok(partition.revision()),
                     SwapState::Failed => return Err(stuck_swap_error(key).into()),
                     SwapState::InProgress => self.env.signals.files.wait(),
                 }
@@ -271,7 +272,7 @@ impl<D: Disk> LogReader<D> {
     fn should_use_os_cache(&self, key: PartitionKey, from: Offset) -> bool {
         let now = self.env.disk.now();
         let is_worthwhile = |partition: Ref<'_, Partition<D>>| {
-            !partition.cursors.bypass_os_cache && partition.cursors.is_repeated_read(from, now)
+            !partition.cursors().bypass_os_cache && partition.cursors().is_repeated_read(from, now)
         };
         let is_faster = || self.segment_reader.favours_os_cache(now) || buggify(Site::SlowDisk);
         self.env.settings().caches_reads && self.table.hosted(key).is_ok_and(is_worthwhile) && is_faster()
@@ -281,7 +282,7 @@ impl<D: Disk> LogReader<D> {
         let mut table = self.table.borrow_mut();
         self.segment_reader.invalidate_pages(key);
         if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
-            partition.cursors.bypass_os_cache = true;
+            partition.cursors_mut().bypass_os_cache = true;
         }
     }
 
@@ -296,7 +297,7 @@ impl<D: Disk> LogReader<D> {
         let readable = self.verifier.readable_span(key, from)?;
         let budget = Budget { below: readable.clamp_end(budget.below), ..budget };
         let no_hint = hints == SeekHints::None;
-        let cursor = self.table.borrow().by_key(key).and_then(|p| p.cursors.find(from));
+        let cursor = self.table.borrow().by_key(key).and_then(|p| p.cursors().find(from));
         let cursor = cursor.filter(|_| !no_hint);
         let mut source = match cursor {
             Some(cursor) => self.segment_reader.open_source(key, cursor.segment).await?,
@@ -347,7 +348,7 @@ impl<D: Disk> LogReader<D> {
             if start >= source.end {
                 // Compaction removed these offsets. Continue at the next segment, or at a quarantined range, which may
                 // be due for a retry.
-                let end = self.table.hosted(key)?.written.end_of(source.base);
+                let end = self.table.hosted(key)?.written().end_of(source.base);
                 return Ok(SegmentRead::ContinueAt(readable.end_in_segment(source.base).unwrap_or(end)));
             }
             let ReadRange { slices, read_error } =
@@ -390,9 +391,9 @@ impl<D: Disk> LogReader<D> {
                 if let Some(slot) = table.slot(key)
                     && let Some(partition) = table.partition(slot)
                     && cursor.position < source.end
-                    && partition.revision == source.revision
+                    && partition.revision() == source.revision
                 {
-                    partition.cursors.record(cursor);
+                    partition.cursors_mut().record(cursor);
                 }
                 drop(table);
                 self.segment_reader.read_ahead(&source, cursor.position, run.bytes, responses);
@@ -411,7 +412,7 @@ impl<D: Disk> LogReader<D> {
         (mut position, mut expected): (u64, ExpectedBatch),
         target: Offset,
     ) -> Result<(u64, Offset), FetchError> {
-        let gaps = self.table.hosted(source.key)?.gaps;
+        let gaps = self.table.hosted(source.key)?.may_have_gaps();
         let mut want = LOCATE_BYTES;
         loop {
             let ReadRange { slices, read_error } =
@@ -449,11 +450,11 @@ impl<D: Disk> LogReader<D> {
         if from >= end {
             return Ok(MemoryRead::Served { bounds, next: from, bytes: 0, full: false });
         }
-        if partition.tail.first_offset().is_none_or(|first| from < first) {
+        if partition.tail().first_offset().is_none_or(|first| from < first) {
             return Ok(MemoryRead::NotInMemory(bounds));
         }
         let (mut total_bytes, mut next, mut full) = (0, from, false);
-        for batch in partition.tail.iter_from(from) {
+        for batch in partition.tail().iter_from(from) {
             let bytes = batch.bytes as usize;
             if batch.last_offset >= end {
                 break;

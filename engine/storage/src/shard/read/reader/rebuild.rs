@@ -51,7 +51,7 @@ impl<D: Disk> LogReader<D> {
             };
             let replayed = replayed.await;
             // Retention may have deleted an earlier segment that the replay needed. Retry in that case.
-            let first = self.table.hosted(key)?.written.iter().next().map(|segment| segment.base);
+            let first = self.table.hosted(key)?.written().iter().next().map(|segment| segment.base);
             if bases.last().is_none_or(|oldest| first <= Some(*oldest)) {
                 return replayed.map(|()| producers);
             }
@@ -66,7 +66,7 @@ impl<D: Disk> LogReader<D> {
         base: Offset,
     ) -> Result<(ProducerTable, Vec<Offset>), FetchError> {
         let mut bases: Vec<Offset> =
-            self.table.hosted(key)?.written.iter().rev().map(|segment| segment.base).collect();
+            self.table.hosted(key)?.written().iter().rev().map(|segment| segment.base).collect();
         bases.retain(|other| *other <= base);
         let (mut producers, mut begin, mut missing) = (ProducerTable::new(), 0, 0);
         while begin < bases.len() && missing < MISSING_SNAPSHOTS_MAX {

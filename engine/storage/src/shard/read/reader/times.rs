@@ -55,8 +55,8 @@ impl<D: Disk> LogReader<D> {
         loop {
             let found = {
                 let partition = self.table.hosted(key)?;
-                let segment = times::segment_for(&partition.written, after, timestamp);
-                segment.map(|s| (s.base, partition.written.end_of(s.base)))
+                let segment = times::segment_for(partition.written(), after, timestamp);
+                segment.map(|s| (s.base, partition.written().end_of(s.base)))
             };
             let Some((base, end)) = found else { return Ok(self.scan_tail_for_time(key, from, timestamp)) };
             if let Some(source) = self.open_source_if_readable(key, base).await? {
@@ -101,7 +101,7 @@ impl<D: Disk> LogReader<D> {
         let rank = |timestamp: i64, offset: Offset| (timestamp, Reverse(offset));
         let (mut best, mut visited) = (None::<TimedOffset>, BTreeSet::new());
         loop {
-            let next = times::segment_of_max(&self.table.hosted(key)?.written, from, &visited)
+            let next = times::segment_of_max(self.table.hosted(key)?.written(), from, &visited)
                 .map(|s| (s.base, s.max));
             let may_win = |(base, max): &(Offset, TimestampOffset)| {
                 best.is_none_or(|best| rank(best.timestamp, best.offset) < rank(max.timestamp, *base))
@@ -127,7 +127,7 @@ impl<D: Disk> LogReader<D> {
     /// Returns the first record with the largest timestamp among the batches not yet written to a segment.
     fn max_timestamp_in_tail(&self, key: PartitionKey, from: Offset) -> Option<TimedOffset> {
         let table = self.table.borrow();
-        let unwritten = || table.by_key(key).into_iter().flat_map(|p| p.tail.unwritten());
+        let unwritten = || table.by_key(key).into_iter().flat_map(|p| p.tail().unwritten());
         let exact = |batch: &TailBatch<D::Chunk>| {
             let bytes: Vec<u8> = batch.slices.iter().flat_map(|s| s.iter().copied()).collect();
             times::first_of_max(&bytes, from, DECOMPRESSED_BYTES_MAX)
@@ -162,14 +162,14 @@ impl<D: Disk> LogReader<D> {
             }
             if self.is_in_memory(key, from) {
                 let partition = self.table.hosted(key)?;
-                break partition.tail.iter_from(from).next().map(TailBatch::header);
+                break partition.tail().iter_from(from).next().map(TailBatch::header);
             }
             let source = self.segment_reader.open_source_containing(key, from).await?;
             if let Some(batch) = self.first_valid_batch(&source, from).await? {
                 break BatchHeader::peek(&batch).copied();
             }
             // The rest of the segment was removed by compaction, or is corrupt.
-            from = self.table.hosted(key)?.written.end_of(source.base);
+            from = self.table.hosted(key)?.written().end_of(source.base);
         };
         let time = header.map(|header| match header.attributes().timestamp_type() {
             TimestampType::LogAppendTime => header.max_timestamp(),
@@ -302,7 +302,7 @@ impl<D: Disk> LogReader<D> {
         key: PartitionKey,
         base: Offset,
     ) -> Result<Option<SegmentSource<D>>, FetchError> {
-        let revision = self.table.hosted(key)?.revision;
+        let revision = self.table.hosted(key)?.revision();
         match self.segment_reader.open_source(key, base).await {
             Ok(source) => Ok(Some(source)),
             Err(FetchError::Disk(error)) => {
@@ -315,7 +315,7 @@ impl<D: Disk> LogReader<D> {
 
     fn scan_tail_for_time(&self, key: PartitionKey, from: Offset, target: i64) -> Option<TimedOffset> {
         let table = self.table.borrow();
-        table.by_key(key)?.tail.iter().find_map(|batch| {
+        table.by_key(key)?.tail().iter().find_map(|batch| {
             let header = batch.header();
             if !times::may_hold(&header, from, target) {
                 return None;

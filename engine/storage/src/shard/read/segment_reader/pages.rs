@@ -55,7 +55,7 @@ impl<D: Disk> SegmentReader<D> {
     ) -> Result<SegmentSource<D>, FetchError> {
         let base = {
             let partition = self.table.hosted(key)?;
-            partition.written.find(offset).map(|s| s.base)
+            partition.written().find(offset).map(|s| s.base)
         };
         match base {
             Some(base) => self.open_source(key, base).await,
@@ -71,13 +71,13 @@ impl<D: Disk> SegmentReader<D> {
     ) -> Result<SegmentSource<D>, FetchError> {
         let (end, end_offset, open, revision) = {
             let partition = self.table.hosted(key)?;
-            let segment = partition.written.find(base).filter(|s| s.base == base);
+            let segment = partition.written().find(base).filter(|s| s.base == base);
             let Some(segment) = segment else {
                 return Err(FetchError::OutOfRange(self.table.bounds(key)?));
             };
-            let active = partition.segment.index.base() == base;
-            let open = if active { partition.segment.open.clone() } else { Vec::new() };
-            (u64::from(segment.bytes), partition.written.end_of(base), open, partition.revision)
+            let active = partition.segment().index.base() == base;
+            let open = if active { partition.segment().open.clone() } else { Vec::new() };
+            (u64::from(segment.bytes), partition.written().end_of(base), open, partition.revision())
         };
         let on_disk = end - open.len() as u64;
         let file = match on_disk {
@@ -119,7 +119,7 @@ impl<D: Disk> SegmentReader<D> {
         let opened = self.files.open_file(file, Open::Existing).await?;
         let table = self.table.borrow();
         // Compaction may have replaced the file while it was being opened.
-        let same = table.by_key(key).is_some_and(|p| p.revision == revision);
+        let same = table.by_key(key).is_some_and(|p| p.revision() == revision);
         Ok(if same { self.files.cache_file(file, opened) } else { Rc::new(opened) })
     }
 
@@ -160,7 +160,7 @@ impl<D: Disk> SegmentReader<D> {
             true => state.latency.record_cached(began, self.env.disk.now()),
             false => state.latency.record_direct(began, self.env.disk.now()),
         }
-        if chunk.len() == IO_BYTES_MAX && table.by_key(id.key).is_some_and(|p| p.revision == id.revision) {
+        if chunk.len() == IO_BYTES_MAX && table.by_key(id.key).is_some_and(|p| p.revision() == id.revision) {
             state.pages.insert(id, chunk.clone(), self.env.disk.pool_size());
         }
         drop(state);
@@ -239,8 +239,8 @@ impl<D: Disk> SegmentReader<D> {
         let relative = u32::try_from(target.0 - source.base.0).unwrap_or(u32::MAX);
         let lookup = {
             let partition = self.table.hosted(source.key)?;
-            (partition.segment.index.base() == source.base)
-                .then(|| partition.segment.index.lookup_offset(target))
+            (partition.segment().index.base() == source.base)
+                .then(|| partition.segment().index.lookup_offset(target))
         };
         self.finish_index_lookup(source, SegmentFile::Index, lookup, relative).await
     }
@@ -254,8 +254,8 @@ impl<D: Disk> SegmentReader<D> {
         let before = target.saturating_sub(1);
         let lookup = {
             let partition = self.table.hosted(source.key)?;
-            (partition.segment.index.base() == source.base)
-                .then(|| partition.segment.index.lookup_time(before))
+            (partition.segment().index.base() == source.base)
+                .then(|| partition.segment().index.lookup_time(before))
         };
         self.finish_index_lookup(source, SegmentFile::TimeIndex, lookup, before).await
     }

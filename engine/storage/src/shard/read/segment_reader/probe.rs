@@ -32,7 +32,7 @@ impl<D: Disk> SegmentReader<D> {
         if let Some(slot) = table.slot(key)
             && let Some(partition) = table.partition(slot)
         {
-            partition.probes.used += 1;
+            partition.probes_mut().used += 1;
         }
         self.env.stats().read_probes += 1;
         true
@@ -50,8 +50,9 @@ impl<D: Disk> SegmentReaderState<D> {
     fn probes_left(&mut self, table: &mut Partitions<D>, key: PartitionKey, now: Instant) -> u32 {
         let core_budget = self.probes.remaining(now, PROBES_PER_CORE_MAX);
         let slot = table.slot(key);
-        let partition_budget = slot
-            .and_then(|slot| Some(table.partition(slot)?.probes.remaining(now, PROBES_PER_PARTITION_MAX)));
+        let partition_budget = slot.and_then(|slot| {
+            Some(table.partition(slot)?.probes_mut().remaining(now, PROBES_PER_PARTITION_MAX))
+        });
         core_budget.min(partition_budget.unwrap_or(0))
     }
 }

@@ -135,7 +135,7 @@ impl<D: Disk> SegmentVerifier<D> {
         let is_valid = {
             let partition = self.table.hosted(source.key)?;
             let expectation =
-                Expectation { next, below: source.end_offset, gaps: false, epochs: &partition.epochs };
+                Expectation { next, below: source.end_offset, gaps: false, epochs: partition.epochs() };
             integrity::check(&slices, found.position, source.end, found.bytes, expectation).bytes
                 == found.bytes
         };
@@ -179,8 +179,12 @@ impl<D: Disk> SegmentVerifier<D> {
         next: Offset,
     ) -> Result<Option<CorruptionCause>, FetchError> {
         let partition = self.table.hosted(source.key)?;
-        let expectation =
-            Expectation { next, below: source.end_offset, gaps: partition.gaps, epochs: &partition.epochs };
+        let expectation = Expectation {
+            next,
+            below: source.end_offset,
+            gaps: partition.may_have_gaps(),
+            epochs: partition.epochs(),
+        };
         Ok(integrity::header_flaw(header, expectation))
     }
 }

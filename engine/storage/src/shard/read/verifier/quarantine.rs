@@ -11,7 +11,7 @@ use super::state::SegmentVerifier;
 use crate::log::integrity::{self, Expectation, IntegrityStop, VerifiedPrefix};
 use crate::log::scan::ExpectedBatch;
 use crate::log::{CorruptRange, CorruptionCause};
-use crate::partition::hosted::SwapState;
+use crate::partition::revision::SwapState;
 use crate::shard::read::fetched::FetchError;
 use crate::shard::read::segment_reader::range::ReadRange;
 use crate::shard::read::segment_reader::source::SegmentSource;
@@ -104,10 +104,10 @@ impl<D: Disk> SegmentVerifier<D> {
         let table = self.table.borrow();
         let mut parts = Vec::new();
         for partition in table.unhealthy_partitions() {
-            let ranges = partition.corrupt_ranges.as_slice().iter();
-            parts.extend(ranges.map(|range| KnownCorruption::Range(partition.key, *range)));
-            if partition.quarantined {
-                parts.push(KnownCorruption::Journal(partition.key, partition.head.end()));
+            let ranges = partition.corrupt_ranges().as_slice().iter();
+            parts.extend(ranges.map(|range| KnownCorruption::Range(partition.key(), *range)));
+            if partition.health().is_quarantined() {
+                parts.push(KnownCorruption::Journal(partition.key(), partition.head().end()));
             }
         }
         parts
@@ -125,7 +125,7 @@ impl<D: Disk> SegmentVerifier<D> {
         let now = self.clock.now().wall.0;
         let mut table = self.table.borrow_mut();
         let slot = table.slot(key).ok_or(FetchError::UnknownPartition)?;
-        let ranges = &mut table.partition(slot).ok_or(FetchError::UnknownPartition)?.corrupt_ranges;
+        let ranges = table.partition(slot).ok_or(FetchError::UnknownPartition)?.corrupt_ranges_mut();
         if let Some(range) = ranges.holding(from).copied() {
             if !is_due_for_retry(&range, now) {
                 return Err(FetchError::Quarantined(range));
@@ -143,9 +143,9 @@ impl<D: Disk> SegmentVerifier<D> {
         let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) else { return };
         let is_due = |range: &&CorruptRange| range.segment == segment && is_due_for_retry(range, now);
         while let Some(first) =
-            partition.corrupt_ranges.as_slice().iter().find(is_due).map(|range| range.first)
+            partition.corrupt_ranges().as_slice().iter().find(is_due).map(|range| range.first)
         {
-            partition.corrupt_ranges.remove(first);
+            partition.corrupt_ranges_mut().remove(first);
         }
     }
 
@@ -162,8 +162,8 @@ impl<D: Disk> SegmentVerifier<D> {
     ) -> Result<bool, FetchError> {
         let (base, revision) = {
             let partition = self.table.hosted(key)?;
-            let Some(segment) = partition.written.find(from) else { return Ok(false) };
-            (segment.base, partition.revision)
+            let Some(segment) = partition.written().find(from) else { return Ok(false) };
+            (segment.base, partition.revision())
         };
         let source = match self.segment_reader.open_source(key, base).await {
             Ok(source) => source,
@@ -222,7 +222,7 @@ impl<D: Disk> SegmentVerifier<D> {
         position: u64,
     ) -> Option<CorruptRange> {
         let table = self.table.borrow();
-        table.by_key(source.key)?.corrupt_ranges.at(source.base, position).copied()
+        table.by_key(source.key)?.corrupt_ranges().at(source.base, position).copied()
     }
 
     /// Returns the file position of the segment's first quarantined range after `position`.
@@ -232,7 +232,7 @@ impl<D: Disk> SegmentVerifier<D> {
         position: u64,
     ) -> Option<u64> {
         let table = self.table.borrow();
-        let ranges = table.by_key(source.key)?.corrupt_ranges.as_slice().iter();
+        let ranges = table.by_key(source.key)?.corrupt_ranges().as_slice().iter();
         let mut begins = ranges.filter(|r| r.segment == source.base).map(|r| u64::from(r.position));
         begins.find(|begin| *begin > position)
     }
@@ -243,7 +243,7 @@ impl<D: Disk> SegmentVerifier<D> {
         key: PartitionKey,
         base: Offset,
     ) -> Result<SegmentSource<D>, FetchError> {
-        let revision = self.table.hosted(key)?.revision;
+        let revision = self.table.hosted(key)?.revision();
         let source = self.segment_reader.open_source(key, base).await;
         if let Err(FetchError::Disk(error)) = &source
             && error.fault == DiskFault::NotFound
@@ -268,7 +268,7 @@ impl<D: Disk> SegmentVerifier<D> {
         };
         let range = {
             let partition = self.table.hosted(key)?;
-            let Some(segment) = partition.written.find(base).filter(|s| s.base == base) else {
+            let Some(segment) = partition.written().find(base).filter(|s| s.base == base) else {
                 return Ok(false);
             };
             CorruptRange {
@@ -276,7 +276,7 @@ impl<D: Disk> SegmentVerifier<D> {
                 position: 0,
                 end_position: segment.bytes,
                 first: base,
-                end: partition.written.end_of(base),
+                end: partition.written().end_of(base),
                 found_at: self.clock.now().wall,
                 cause,
             }
@@ -298,12 +298,12 @@ impl<D: Disk> SegmentVerifier<D> {
         let mut table = self.table.borrow_mut();
         let Some(slot) = table.slot(key) else { return false };
         let Some(partition) = table.partition(slot) else { return false };
-        let is_current = partition.revision == revision
-            && partition.swap == SwapState::Idle
-            && partition.written.find(range.segment).is_some_and(|s| s.base == range.segment)
-            && partition.written.end_of(range.segment) > partition.offsets.log_start();
+        let is_current = partition.revision() == revision
+            && partition.files().swap() == SwapState::Idle
+            && partition.written().find(range.segment).is_some_and(|s| s.base == range.segment)
+            && partition.written().end_of(range.segment) > partition.offsets().log_start();
         // A stored range would outlast the return of a missing file.
-        if !is_current || partition.incomplete || !partition.corrupt_ranges.add(range) {
+        if !is_current || partition.health().is_incomplete() || !partition.corrupt_ranges_mut().add(range) {
             return false;
         }
         self.env.stats().corruptions_found += 1;
@@ -332,7 +332,7 @@ impl<D: Disk> SegmentVerifier<D> {
     ) -> Result<(u64, Offset), FetchError> {
         let previous = {
             let partition = self.table.hosted(source.key)?;
-            partition.corrupt_ranges.before(from).filter(|r| r.segment == source.base).copied()
+            partition.corrupt_ranges().before(from).filter(|r| r.segment == source.base).copied()
         };
         let earliest = previous.map_or((0, source.base), |r| (u64::from(r.end_position), r.end));
         // The entry may point to the corrupt batch itself. Try the previous entry in that case.
@@ -401,8 +401,12 @@ impl<D: Disk> SegmentVerifier<D> {
         next: Offset,
     ) -> Result<VerifiedPrefix, FetchError> {
         let partition = self.table.hosted(source.key)?;
-        let expectation =
-            Expectation { next, below: source.end_offset, gaps: partition.gaps, epochs: &partition.epochs };
+        let expectation = Expectation {
+            next,
+            below: source.end_offset,
+            gaps: partition.may_have_gaps(),
+            epochs: partition.epochs(),
+        };
         Ok(integrity::check(slices, position, source.end, usize::MAX, expectation))
     }
 }

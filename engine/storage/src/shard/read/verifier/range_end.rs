@@ -117,7 +117,7 @@ impl<D: Disk> SegmentVerifier<D> {
         end: (u64, Offset),
     ) -> Result<Option<(u64, Offset)>, FetchError> {
         // In a log with offset gaps, a forged batch inside a record could use the missing offsets.
-        if self.table.borrow().by_key(source.key).is_none_or(|p| p.gaps) {
+        if self.table.borrow().by_key(source.key).is_none_or(|p| p.may_have_gaps()) {
             return Ok(None);
         }
         let Some(slices) = self.segment_reader.try_read_blocks(source, position, HEADER_BYTES).await? else {
@@ -137,7 +137,7 @@ impl<D: Disk> SegmentVerifier<D> {
         };
         let partition = self.table.hosted(source.key)?;
         let expectation =
-            Expectation { next, below: source.end_offset, gaps: false, epochs: &partition.epochs };
+            Expectation { next, below: source.end_offset, gaps: false, epochs: partition.epochs() };
         let checked = integrity::check(&slices, at, end.0, between, expectation);
         Ok((checked.bytes == between && checked.next == end.1).then_some((at, next)))
     }
@@ -167,7 +167,7 @@ impl<D: Disk> SegmentVerifier<D> {
         let partition = self.table.hosted(source.key)?;
         let base = found.header.base_offset();
         let expectation =
-            Expectation { next: base, below: source.end_offset, gaps: false, epochs: &partition.epochs };
+            Expectation { next: base, below: source.end_offset, gaps: false, epochs: partition.epochs() };
         let checked = integrity::check(&slices, position, source.end, found.bytes, expectation);
         Ok((checked.bytes == found.bytes).then_some(base))
     }
@@ -176,8 +176,8 @@ impl<D: Disk> SegmentVerifier<D> {
     async fn read_offset_index(&self, source: &SegmentSource<D>) -> Vec<OffsetEntry> {
         let (on_disk, buffered) = {
             let table = self.table.borrow();
-            let active = table.by_key(source.key).filter(|p| p.segment.index.base() == source.base);
-            match active.map(|p| p.segment.index.offsets.unwritten()) {
+            let active = table.by_key(source.key).filter(|p| p.segment().index.base() == source.base);
+            match active.map(|p| p.segment().index.offsets.unwritten()) {
                 Some((at, buffered)) => (at, buffered.to_vec()),
                 None => (INDEX_BYTES_MAX, Vec::new()),
             }

@@ -20,7 +20,6 @@ use crate::log::index::{Entry, FileTail};
 use crate::log::names::{COPIED_SUFFIX, SegmentFile};
 use crate::log::{IndexTail, Segments};
 use crate::partition::incoming_segment::IncomingSegment;
-use crate::partition::segment_writer::ActiveSegment;
 use crate::partition::stored::PartitionState;
 use crate::shard::context::table::state::{Partitions, accepts_segment_copy};
 use crate::shard::disk::space::admission::AppendPurpose;
@@ -57,10 +56,10 @@ impl<D: Disk> SegmentCopier<D> {
     pub fn copyable_segment_end(&self, key: PartitionKey, offset: Offset) -> Option<Offset> {
         let table = self.table.borrow();
         let partition = table.by_key(key)?;
-        let segment = partition.head.find(offset)?;
-        let end = partition.head.after(segment.base)?.base;
+        let segment = partition.head().find(offset)?;
+        let end = partition.head().after(segment.base)?.base;
         let is_large_enough = segment.bytes >= self.env.settings().adopted_bytes_min;
-        (is_large_enough && end <= partition.offsets.high_watermark()).then_some(end)
+        (is_large_enough && end <= partition.offsets().high_watermark()).then_some(end)
     }
 
     /// Whether a segment of this partition is being copied from the leader.
@@ -186,7 +185,8 @@ impl<D: Disk> SegmentCopier<D> {
         key: PartitionKey,
         epoch: LeaderEpoch,
     ) -> Result<Box<IncomingSegment<D>>, SegmentCopyError> {
-        let slot = self.quiescer.quiesce(key).await.map_err(TruncateError::from)?;
+        let quiesced = self.quiescer.quiesce(key).await.map_err(TruncateError::from)?;
+        let slot = quiesced.slot();
         let result = async {
             self.roll_quiesced(slot, key, epoch).await?;
             let mut copied = {
@@ -195,13 +195,13 @@ impl<D: Disk> SegmentCopier<D> {
                 let base = partition.log_end();
                 IncomingSegment {
                     key,
-                    started_under: (slot, partition.generation, epoch),
+                    started_under: (slot, partition.generation(), epoch),
                     files: Vec::new(),
                     log: Segments::new(base, self.clock.now(), 0),
                     pending: Vec::new(),
                     index: IndexTail::new(base),
-                    producers: partition.producers.snapshot_below(base),
-                    epochs: partition.epochs.clone(),
+                    producers: partition.producers().snapshot_below(base),
+                    epochs: partition.epochs().clone(),
                     batches: 0,
                     records: 0,
                 }
@@ -221,7 +221,7 @@ impl<D: Disk> SegmentCopier<D> {
             Ok(Box::new(copied))
         };
         let result = result.await;
-        self.quiescer.end_quiesce(slot);
+        quiesced.end();
         result
     }
 
@@ -262,7 +262,7 @@ impl<D: Disk> SegmentCopier<D> {
         let header = header.ok_or(AppendError::NonContiguous)?;
         let table = self.table.borrow();
         let interval =
-            table.segment_copy_target(copied).ok_or(AppendError::NotLeader)?.settings.index_interval_bytes;
+            table.segment_copy_target(copied).ok_or(AppendError::NotLeader)?.settings().index_interval_bytes;
         if !self.space.admits(purpose, batch.len() as u64) {
             self.env.stats().appends_no_space += 1;
             return Err(AppendError::NoSpace);
@@ -323,9 +323,9 @@ impl<D: Disk> SegmentCopier<D> {
             self.env.disk.truncate(file, at + bytes.len() as u64).await?;
             self.env.disk.flush(file).await?;
         }
-        let slot = self.quiescer.quiesce(copied.key).await.map_err(TruncateError::from)?;
-        let adopted = self.adopt_quiesced(slot, *copied).await;
-        self.quiescer.end_quiesce(slot);
+        let quiesced = self.quiescer.quiesce(copied.key).await.map_err(TruncateError::from)?;
+        let adopted = self.adopt_quiesced(quiesced.slot(), *copied).await;
+        quiesced.end();
         adopted
     }
 
@@ -336,7 +336,7 @@ impl<D: Disk> SegmentCopier<D> {
             table.segment_copy_target(&copied).ok_or(AppendError::NotLeader)?;
             // The writer's state for the empty segment's files is stale from here on, even if adoption fails.
             if let Some(partition) = table.partition(slot) {
-                partition.segment = ActiveSegment::new(copied.index.base());
+                partition.forget_segment_files(copied.index.base());
             }
         }
         let renamed = self.rename_copied_files(&copied).await;
@@ -345,7 +345,7 @@ impl<D: Disk> SegmentCopier<D> {
         let (before, open_before, mut state) = {
             let table = self.table.borrow();
             let partition = table.segment_copy_target(&copied).ok_or(AppendError::NotLeader)?;
-            (partition.producers.len(), partition.producers.open_len(), partition.to_state())
+            (partition.producers().len(), partition.producers().open_len(), partition.to_state())
         };
         let IncomingSegment {
             started_under: (_, _, epoch),
@@ -371,8 +371,7 @@ impl<D: Disk> SegmentCopier<D> {
         let mut table = self.table.borrow_mut();
         table.track_new_producers(new_producers, opened);
         if let Some(partition) = table.partition(slot) {
-            partition.appended_totals =
-                (partition.appended_totals.0 + bytes, partition.appended_totals.1 + records);
+            partition.count_appended(bytes, records);
         }
         {
             let mut stats = self.env.stats();

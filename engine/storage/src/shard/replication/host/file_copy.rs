@@ -41,7 +41,7 @@ pub struct FilesVersion {
 
 impl FilesVersion {
     fn of<D: Disk>(partition: &Partition<D>) -> FilesVersion {
-        FilesVersion { revision: partition.revision, flush_failures: partition.flush_failures }
+        FilesVersion { revision: partition.revision(), flush_failures: partition.health().flush_failures() }
     }
 }
 
@@ -66,15 +66,15 @@ struct StableRange {
 
 impl StableRange {
     fn of<D: Disk>(partition: &Partition<D>, phase: CopyPhase) -> StableRange {
-        let active = partition.written.active();
-        let (last_segment, last_segment_bytes) = match partition.deferred.as_slice().first() {
+        let active = partition.written().active();
+        let (last_segment, last_segment_bytes) = match partition.deferred().as_slice().first() {
             Some(range) => (range.segment, range.start),
-            None if phase == CopyPhase::Quiesced && partition.segment.sealed => {
+            None if phase == CopyPhase::Quiesced && partition.segment().sealed => {
                 (active.base, active.bytes.into())
             }
-            None => (active.base, partition.segment.aligned),
+            None => (active.base, partition.segment().aligned),
         };
-        let first_segment = partition.written.iter().next().map_or(active.base, |first| first.base);
+        let first_segment = partition.written().iter().next().map_or(active.base, |first| first.base);
         StableRange { first_segment, last_segment, last_segment_bytes }
     }
 
@@ -103,21 +103,21 @@ impl<D: Disk> PartitionHost<D> {
         let partition =
             table.slot(key).and_then(|slot| table.partition(slot)).ok_or(QuiesceError::UnknownPartition)?;
         if partition.lacks_records()
-            || partition.offline
-            || partition.flush_failed
+            || partition.health().is_offline()
+            || partition.health().needs_rewrite()
             || self.health.is_offline()
         {
             return Err(QuiesceError::Offline);
         }
-        partition.is_being_copied = true;
-        Ok((FilesVersion::of(partition), partition.head.bytes()))
+        partition.files_mut().begin_copy();
+        Ok((FilesVersion::of(partition), partition.head().bytes()))
     }
 
     /// Ends the copy that [`Self::begin_copy_out`] began.
     pub fn end_copy_out(&self, key: PartitionKey) {
         let mut table = self.table.borrow_mut();
         if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
-            partition.is_being_copied = false;
+            partition.files_mut().end_copy();
         }
     }
 

@@ -6,13 +6,13 @@
 //! lose the partition.
 
 use base::io::{Disk, FileName};
-use base::{Bug, LeaderEpoch, Offset, PartitionKey, planted};
+use base::{Bug, LeaderEpoch, PartitionKey, planted};
 
 use super::state::PartitionHost;
-use crate::partition::assignment::{HostedPartition, Role};
-use crate::partition::high_watermark::PersistedHighWatermark;
-use crate::partition::hosted::{Partition, QuiesceState};
+use crate::partition::assignment::HostedPartition;
+use crate::partition::hosted::{Partition, UnstoredState};
 use crate::partition::stored::PartitionState;
+use crate::shard::replication::quiesce::guard::QuiesceGuard;
 use crate::shard::replication::quiesce_error::QuiesceError;
 use crate::shard::write::backlog::read::Unreadable;
 
@@ -25,11 +25,8 @@ pub struct QuiescedPartition(u32);
 #[derive(Debug)]
 pub struct PartitionHandover {
     state: PartitionState,
-    /// Bytes and records appended since the broker started.
-    appended_totals: (u64, u64),
+    unstored: UnstoredState,
     leader_epoch: LeaderEpoch,
-    /// The current and the recovered high watermark, unless this is the only replica.
-    high_watermarks: Option<(Offset, PersistedHighWatermark)>,
 }
 
 impl PartitionHandover {
@@ -50,7 +47,8 @@ impl<D: Disk> PartitionHost<D> {
         &self,
         key: PartitionKey,
     ) -> Result<(QuiescedPartition, PartitionHandover), QuiesceError> {
-        let slot = self.quiesce_without_backlog(key).await?;
+        let quiesced = self.quiesce_without_backlog(key).await?;
+        let slot = quiesced.slot();
         let handover = {
             let mut table = self.table.borrow_mut();
             // A timed-out write may still complete and only this core knows about it, so it prevents the move.
@@ -62,18 +60,17 @@ impl<D: Disk> PartitionHost<D> {
                     state.generation += u32::from(!planted(Bug::MoveWithoutGeneration));
                     PartitionHandover {
                         state,
-                        appended_totals: partition.appended_totals,
-                        leader_epoch: partition.leader_epoch,
-                        high_watermarks: (partition.role != Role::SoleReplica)
-                            .then(|| (partition.offsets.high_watermark(), partition.recovered_hw)),
+                        unstored: partition.to_unstored_state(),
+                        leader_epoch: partition.leader_epoch(),
                     }
                 },
             )
         };
-        if handover.is_none() {
-            self.quiescer.end_quiesce(slot);
-        }
-        handover.map(|handover| (QuiescedPartition(slot), handover)).ok_or(QuiesceError::Offline)
+        let Some(handover) = handover else {
+            quiesced.end();
+            return Err(QuiesceError::Offline);
+        };
+        Ok((self.park(quiesced), handover))
     }
 
     /// Quiesces a partition whose files are about to be set aside, until [`PartitionHost::release`].
@@ -82,21 +79,30 @@ impl<D: Disk> PartitionHost<D> {
             // Backfill skips a replica with missing files, but its backlog is about to be released.
             let mut table = self.table.borrow_mut();
             if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
-                partition.incomplete = false;
+                partition.health_mut().abandon_missing_files();
             }
         }
-        self.quiesce_without_backlog(key).await.map(QuiescedPartition)
+        self.quiesce_without_backlog(key).await.map(|quiesced| self.park(quiesced))
+    }
+
+    /// Exchanges a guard for a token that can be sent to another core.
+    fn park(&self, quiesced: QuiesceGuard<'_, D>) -> QuiescedPartition {
+        let slot = quiesced.slot();
+        self.quiescer.park(slot, quiesced.into_locks());
+        QuiescedPartition(slot)
     }
 
     /// Quiesces a partition and completes its segments, because its new core cannot read this core's journal.
-    async fn quiesce_without_backlog(&self, key: PartitionKey) -> Result<u32, QuiesceError> {
+    async fn quiesce_without_backlog(&self, key: PartitionKey) -> Result<QuiesceGuard<'_, D>, QuiesceError> {
         // Copy most of the backlog while appends continue.
         let slot = self.table.borrow().slot(key).ok_or(QuiesceError::UnknownPartition)?;
         self.backfiller.backfill_partition(slot, Unreadable::Fail).await?;
-        let slot = self.quiescer.quiesce(key).await?;
-        let backfilled = self.backfiller.backfill_locked(slot, Unreadable::Fail).await;
-        backfilled.inspect_err(|_| self.quiescer.end_quiesce(slot))?;
-        Ok(slot)
+        let quiesced = self.quiescer.quiesce(key).await?;
+        if let Err(error) = self.backfiller.backfill_locked(quiesced.write_guard(), Unreadable::Fail).await {
+            quiesced.end();
+            return Err(error.into());
+        }
+        Ok(quiesced)
     }
 
     /// Takes over a partition from another core. On return the partition's state is durable in this core's journal. The
@@ -109,7 +115,7 @@ impl<D: Disk> PartitionHost<D> {
         hosted: HostedPartition,
         handover: PartitionHandover,
     ) -> Result<QuiescedPartition, QuiesceError> {
-        let PartitionHandover { state, appended_totals, high_watermarks, .. } = handover;
+        let PartitionHandover { state, unstored, .. } = handover;
         let slot = {
             let mut table = self.table.borrow_mut();
             if self.env.settings().read_only || table.slot(state.key).is_some() {
@@ -117,22 +123,12 @@ impl<D: Disk> PartitionHost<D> {
             }
             table.clear_moved(state.key);
             self.env.retain_topic_name(&hosted);
-            let mut partition = Partition {
-                appended_totals,
-                quiesce: QuiesceState::Quiesced { since: self.clock.now().mono, move_cancelled: false },
-                writing: true,
-                maintenance_locked: true,
-                // Invalidate any data that was read while this core hosted the partition earlier.
-                revision: u64::from(state.generation) << u32::BITS,
-                ..Partition::from_state(hosted, state.clone(), table.shared_settings())
-            };
-            if let Some((current, recovered)) = high_watermarks {
-                // The metadata assigns the real role once the move is committed.
-                (partition.role, partition.recovered_hw) = (Role::Follower, recovered);
-                partition.reset_high_watermark();
-                partition.advance_high_watermark(current);
-            }
-            table.insert(partition)
+            let now = self.clock.now().mono;
+            let (partition, locks) =
+                Partition::moved_in(hosted, (state.clone(), unstored), table.shared_settings(), now);
+            let slot = table.insert(partition);
+            self.quiescer.park(slot, locks);
+            slot
         };
         let journaled = match self.journal.push_state(slot, &state, |_| true, |_| ()).await {
             Ok(ticket) => self.journal.until_durable(ticket).await.map_err(|_| QuiesceError::Offline),
@@ -163,10 +159,8 @@ impl<D: Disk> PartitionHost<D> {
             let state = {
                 let mut table = self.table.borrow_mut();
                 let Some(partition) = table.partition(quiesced.0) else { break };
-                if let QuiesceState::Quiesced { move_cancelled, .. } = &mut partition.quiesce {
-                    *move_cancelled = true;
-                }
-                PartitionState { generation: partition.generation + 2, ..partition.to_state() }
+                partition.quiescence().cancel_move();
+                PartitionState { generation: partition.generation() + 2, ..partition.to_state() }
             };
             let pushed = self.journal.push_state(
                 quiesced.0,
@@ -174,7 +168,7 @@ impl<D: Disk> PartitionHost<D> {
                 |_| true,
                 |table| {
                     if let Some(partition) = table.partition(quiesced.0) {
-                        partition.generation = state.generation;
+                        partition.begin_generation(state.generation);
                     }
                 },
             );
@@ -195,11 +189,7 @@ impl<D: Disk> PartitionHost<D> {
     #[must_use]
     pub fn complete_move_out(&self, key: PartitionKey) -> bool {
         let state = match self.table.borrow().by_key(key) {
-            Some(partition)
-                if matches!(partition.quiesce, QuiesceState::Quiesced { move_cancelled: false, .. }) =>
-            {
-                partition.to_state()
-            }
+            Some(partition) if partition.quiescence().may_complete_move() => partition.to_state(),
             partition => return partition.is_none(),
         };
         self.remove_from_memory(key);
@@ -209,7 +199,7 @@ impl<D: Disk> PartitionHost<D> {
 
     /// Resumes appends to a quiesced partition, if this shard still hosts it.
     pub fn release(&self, quiesced: QuiescedPartition) {
-        self.quiescer.end_quiesce(quiesced.0);
+        self.quiescer.end_parked(quiesced.0);
     }
 
     /// Omits moved partitions from future checkpoints. Call it once both checkpoints of their new cores include those

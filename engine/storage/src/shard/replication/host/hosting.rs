@@ -35,7 +35,7 @@ impl<D: Disk> PartitionHost<D> {
         if let Some(slot) = table.slot(key)
             && let Some(partition) = table.partition(slot)
         {
-            let becomes_durable = partition.settings.is_relaxed() && !settings.is_relaxed();
+            let becomes_durable = partition.settings().is_relaxed() && !settings.is_relaxed();
             partition.update_settings(settings);
             if becomes_durable {
                 drop(table);
@@ -110,7 +110,7 @@ impl<D: Disk> PartitionHost<D> {
             self.segment_reader.invalidate_read_caches(key);
             self.files.forget_all(key);
             self.recycler.forget_timeouts_in(&FileName::partition_dir(key));
-            self.buffer.discard_partition(slot, partition.tail.unwritten_bytes());
+            self.buffer.discard_partition(slot, partition.tail().unwritten_bytes());
             self.copier.discard_stale_segment_copy(&mut table, key);
             (slot, partition)
         };

@@ -13,64 +13,61 @@
 use base::PartitionKey;
 use base::io::Disk;
 
+use super::guard::QuiesceGuard;
 use super::state::Quiescer;
 use crate::log::cleaner::{SWAP_BYTES_MAX, Swap};
-use crate::partition::hosted::QuiesceState;
+use crate::partition::locks::WakingGuard;
+use crate::partition::quiescence::AppendPause;
+use crate::shard::context::table::locks::MaintenanceGuard;
 use crate::shard::maintenance::cleaner::swap::swap_file;
 use crate::shard::replication::quiesce_error::QuiesceError;
+use crate::shard::write::buffer::write_guard::WriteGuard;
 
 impl<D: Disk> Quiescer<D> {
-    /// Quiesces a partition and returns its slot. The caller must later call [`Quiescer::end_quiesce`].
-    pub(in crate::shard) async fn quiesce(&self, key: PartitionKey) -> Result<u32, QuiesceError> {
-        let slot = self.begin_quiesce(key).await?;
-        if let Err(error) = self.until_written(slot).await {
-            self.resume_appends(slot);
-            self.table.unlock_closed_segments(slot);
+    /// Quiesces a partition for as long as the guard is held.
+    pub(in crate::shard) async fn quiesce(
+        &self,
+        key: PartitionKey,
+    ) -> Result<QuiesceGuard<'_, D>, QuiesceError> {
+        let (maintenance, pause) = self.begin_quiesce(key).await?;
+        let slot = maintenance.slot();
+        let write = self.until_written(slot).await?;
+        let guard = QuiesceGuard { pause, write, maintenance: maintenance.into_inner() };
+        if let Err(error) = self.flush_quiesced(slot, key).await {
+            guard.end();
             return Err(error);
         }
-        let flushed = self.flush_quiesced(slot, key).await;
-        if flushed.is_err() {
-            self.end_quiesce(slot);
-        }
-        flushed.map(|()| slot)
-    }
-
-    /// Resumes appends and releases the locks taken by [`Quiescer::quiesce`].
-    pub(in crate::shard) fn end_quiesce(&self, slot: u32) {
-        self.resume_appends(slot);
-        self.buffer.unlock_partition_writes(slot);
-        self.table.unlock_closed_segments(slot);
+        Ok(guard)
     }
 
     /// Resumes appends to a quiesced partition without releasing its locks.
     pub(in crate::shard) fn resume_appends(&self, slot: u32) {
         if let Some(partition) = self.table.borrow_mut().partition(slot) {
-            partition.quiesce = QuiesceState::None;
+            partition.quiescence().resume();
         }
         self.env.signals.capacity_freed.notify();
     }
 
     /// Waits for the lock on the partition's closed segments, then blocks appends.
-    async fn begin_quiesce(&self, key: PartitionKey) -> Result<u32, QuiesceError> {
+    async fn begin_quiesce(
+        &self,
+        key: PartitionKey,
+    ) -> Result<(MaintenanceGuard<'_>, WakingGuard<'_, AppendPause>), QuiesceError> {
         loop {
             let ticked = self.env.signals.ticked.wait();
             let slot = self.table.borrow().slot(key).ok_or(QuiesceError::UnknownPartition)?;
             if self.health.is_stopping() || self.env.settings().read_only {
                 return Err(QuiesceError::Offline);
             }
-            let is_locked = self.table.try_lock_closed_segments(key).is_some();
+            let maintenance = self.table.try_lock_closed_segments(key);
             {
                 let mut table = self.table.borrow_mut();
-                let partition = table.partition(slot).ok_or(QuiesceError::UnknownPartition)?;
-                if is_locked {
-                    partition.quiesce =
-                        QuiesceState::Quiesced { since: self.clock.now().mono, move_cancelled: false };
-                } else if partition.quiesce == QuiesceState::None {
-                    partition.quiesce = QuiesceState::Requested;
+                let quiescence = table.partition(slot).ok_or(QuiesceError::UnknownPartition)?.quiescence();
+                if let Some(maintenance) = maintenance {
+                    let pause = quiescence.pause(self.clock.now().mono);
+                    return Ok((maintenance, WakingGuard::new(pause, &self.env.signals.capacity_freed)));
                 }
-            }
-            if is_locked {
-                return Ok(slot);
+                quiescence.request();
             }
             ticked.await;
         }
@@ -79,7 +76,7 @@ impl<D: Disk> Quiescer<D> {
     /// Flushes the partition's files so that they match its in-memory state even after a crash.
     async fn flush_quiesced(&self, slot: u32, key: PartitionKey) -> Result<(), QuiesceError> {
         self.files.flush_written().await?;
-        if self.table.borrow_mut().partition(slot).is_none_or(|p| p.flush_failed) {
+        if self.table.borrow_mut().partition(slot).is_none_or(|p| p.health().needs_rewrite()) {
             return Err(QuiesceError::Offline);
         }
         // A finished compaction may have failed to clear its swap record, and recovery would then redo the swap.
@@ -91,19 +88,23 @@ impl<D: Disk> Quiescer<D> {
     }
 
     /// Waits until all the partition's batches are in segment files, then takes its write lock.
-    async fn until_written(&self, slot: u32) -> Result<(), QuiesceError> {
+    async fn until_written(&self, slot: u32) -> Result<WriteGuard<'_, D>, QuiesceError> {
         self.journal.until_durable(self.journal.last_ticket()).await.map_err(|_| QuiesceError::Offline)?;
         loop {
             let wait = self.env.signals.files.wait();
             {
                 let mut table = self.table.borrow_mut();
                 let partition = table.partition(slot).ok_or(QuiesceError::UnknownPartition)?;
-                if partition.offline || partition.writes_lost || self.health.is_stopping() {
+                if partition.health().is_offline()
+                    || partition.health().has_lost_writes()
+                    || self.health.is_stopping()
+                {
                     return Err(QuiesceError::Offline);
                 }
-                if !partition.writing && !partition.blocks_checkpoint(u64::MAX) {
-                    partition.writing = true;
-                    return Ok(());
+                if !partition.blocks_checkpoint(u64::MAX)
+                    && let Some(guard) = self.buffer.try_lock_writes(&mut table, slot)
+                {
+                    return Ok(guard);
                 }
                 self.buffer.mark_write_due(&mut table, slot);
             }

@@ -1,10 +1,13 @@
 //! The [`Quiescer`] type and its dependencies.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use base::io::Disk;
+use rustc_hash::FxHashMap;
 
 use crate::partition::hosted::Partition;
+use crate::partition::quiescence::QuiesceLocks;
 use crate::shard::context::clock::state::ShardClock;
 use crate::shard::context::env::ShardEnv;
 use crate::shard::context::health::state::Health;
@@ -24,6 +27,8 @@ pub(crate) struct Quiescer<D: Disk> {
     pub(super) journal: Rc<Journal<D>>,
     pub(super) files: Rc<SegmentFiles<D>>,
     pub(super) cleaner: Rc<Cleaner<D>>,
+    /// The locks of the partitions that are quiesced for a move, by slot.
+    pub(super) parked: RefCell<FxHashMap<u32, QuiesceLocks>>,
 }
 
 impl<D: Disk> Quiescer<D> {
@@ -47,15 +52,16 @@ impl<D: Disk> Quiescer<D> {
             journal: Rc::clone(journal),
             files: Rc::clone(files),
             cleaner: Rc::clone(cleaner),
+            parked: RefCell::default(),
         })
     }
 
     /// Asserts the invariants that this component maintains for a partition.
     pub(in crate::shard) fn check_partition(&self, partition: &Partition<D>) {
         assert!(
-            !partition.is_quiesced() || partition.maintenance_locked,
+            !partition.is_quiesced() || partition.locks().is_maintenance_locked(),
             "{} is quiesced without the maintenance lock",
-            partition.key
+            partition.key()
         );
     }
 }

@@ -54,8 +54,8 @@ impl<D: Disk> ReplicaLog<D> {
     #[must_use]
     pub fn committed_end(&self, key: PartitionKey) -> Offset {
         self.table.borrow().by_key(key).map_or(Offset::ZERO, |partition| {
-            let current = partition.offsets.high_watermark();
-            let stored = partition.recovered_hw.valid_end(&partition.epochs, partition.log_end());
+            let current = partition.offsets().high_watermark();
+            let stored = partition.recovered_high_watermark();
             if planted(Bug::TrustRestartedReplica) { current } else { current.max(stored) }
         })
     }
@@ -65,21 +65,9 @@ impl<D: Disk> ReplicaLog<D> {
         {
             let mut table = self.table.borrow_mut();
             let Some(slot) = table.slot(key) else { return };
-            let Some(partition) = table.partition(slot).filter(|p| epoch >= p.leader_epoch) else { return };
-            if role != Role::Follower && (partition.role, partition.leader_epoch) != (role, epoch) {
-                partition.leader_start_offset = partition.log_end();
-            }
-            let becomes_leader =
-                role == Role::Leader && (partition.role, partition.leader_epoch) != (role, epoch);
-            (partition.role, partition.leader_epoch) = (role, epoch);
-            if becomes_leader {
-                partition.restore_high_watermark();
-            }
+            let Some(partition) = table.partition(slot).filter(|p| epoch >= p.leader_epoch()) else { return };
+            partition.assume_role(role, epoch);
             self.committer.note_role(role);
-            if role == Role::SoleReplica {
-                let durable = partition.offsets.durable();
-                partition.advance_high_watermark(durable);
-            }
             table.note_change(slot);
             self.copier.discard_stale_segment_copy(&mut table, key);
         }
@@ -125,14 +113,14 @@ impl<D: Disk> ReplicaLog<D> {
     pub fn replica_offsets(&self, key: PartitionKey) -> Option<ReplicaOffsets> {
         let table = self.table.borrow();
         let partition = table.by_key(key)?;
-        let (ends, last) = (&partition.offsets, partition.log_end().plus(-1));
+        let (ends, last) = (partition.offsets(), partition.log_end().plus(-1));
         Some(ReplicaOffsets {
             log_start: ends.log_start(),
             high_watermark: ends.high_watermark(),
             durable: ends.durable(),
-            replicable: partition.in_flight.end().unwrap_or(ends.durable()),
+            replicable: partition.in_flight().end().unwrap_or(ends.durable()),
             log_end: ends.log_end(),
-            last_epoch: epoch_before(partition.epochs.epoch_of(last), ends.log_start() < ends.log_end()),
+            last_epoch: epoch_before(partition.epochs().epoch_of(last), ends.log_start() < ends.log_end()),
         })
     }
 
@@ -140,33 +128,36 @@ impl<D: Disk> ReplicaLog<D> {
     /// has sent a truncation offset.
     #[must_use]
     pub fn is_quarantined(&self, key: PartitionKey) -> bool {
-        self.table.borrow().by_key(key).is_some_and(|partition| partition.quarantined)
+        self.table.borrow().by_key(key).is_some_and(|partition| partition.health().is_quarantined())
     }
 
     /// Whether files of the replica were missing or too short at startup. Such a replica neither leads nor replicates.
     #[must_use]
     pub fn is_incomplete(&self, key: PartitionKey) -> bool {
-        self.table.borrow().by_key(key).is_some_and(|partition| partition.incomplete)
+        self.table.borrow().by_key(key).is_some_and(|partition| partition.health().is_incomplete())
     }
 
     /// The offset that another log must reach to replace this one. On a relaxed topic, every log may have lost committed
     /// records, and an incomplete replica cannot supply them.
     pub fn required_end(&self, key: PartitionKey) -> Offset {
-        let accepts_loss =
-            self.table.borrow().by_key(key).is_some_and(|p| p.incomplete && p.settings.is_relaxed());
+        let accepts_loss = self
+            .table
+            .borrow()
+            .by_key(key)
+            .is_some_and(|p| p.health().is_incomplete() && p.settings().is_relaxed());
         if accepts_loss { Offset::ZERO } else { self.committed_end(key) }
     }
 
     /// The partitions that recovery quarantined and that wait for a leader.
     pub fn quarantined_followers(&self) -> Vec<PartitionKey> {
         let table = self.table.borrow();
-        table.iter().filter(|p| p.is_quarantined_follower()).map(|p| p.key).collect()
+        table.iter().filter(|p| p.is_quarantined_follower()).map(|p| p.key()).collect()
     }
 
     /// Whether a write to one of the partition's files failed. The partition rejects appends until a retry succeeds.
     #[must_use]
     pub fn has_failed_file(&self, key: PartitionKey) -> bool {
-        self.table.borrow().by_key(key).is_some_and(|partition| partition.offline)
+        self.table.borrow().by_key(key).is_some_and(|partition| partition.health().is_offline())
     }
 
     /// The partitions led by this broker that reject appends even while the shard is online, because a file write
@@ -174,9 +165,9 @@ impl<D: Disk> ReplicaLog<D> {
     #[must_use]
     pub fn unwritable_leader_partitions(&self) -> Vec<PartitionKey> {
         let table = self.table.borrow();
-        let led = table.unhealthy_partitions().filter(|partition| partition.role == Role::Leader);
-        led.filter(|partition| partition.offline || partition.quarantined)
-            .map(|partition| partition.key)
+        let led = table.unhealthy_partitions().filter(|partition| partition.role() == Role::Leader);
+        led.filter(|partition| partition.health().is_offline() || partition.health().is_quarantined())
+            .map(|partition| partition.key())
             .collect()
     }
 
@@ -185,15 +176,15 @@ impl<D: Disk> ReplicaLog<D> {
     #[must_use]
     pub fn follows(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
         let table = self.table.borrow();
-        table.by_key(key).is_some_and(|p| p.role == Role::Follower || p.leader_epoch > epoch)
+        table.by_key(key).is_some_and(|p| p.role() == Role::Follower || p.leader_epoch() > epoch)
     }
 
     /// The leader epoch of the record before an offset; −1 if there is none.
     #[must_use]
     pub fn epoch_before(&self, key: PartitionKey, offset: Offset) -> LeaderEpoch {
         let table = self.table.borrow();
-        let partition = table.by_key(key).filter(|p| offset > p.offsets.log_start());
-        epoch_before(partition.and_then(|p| p.epochs.epoch_of(offset.plus(-1))), true)
+        let partition = table.by_key(key).filter(|p| offset > p.offsets().log_start());
+        epoch_before(partition.and_then(|p| p.epochs().epoch_of(offset.plus(-1))), true)
     }
 
     /// On the leader, the highest offset up to which a follower's log can match this one, given the follower's log
@@ -207,7 +198,7 @@ impl<D: Disk> ReplicaLog<D> {
         if planted(Bug::TrustFollowersEnd) {
             return Some(end.min(log_end));
         }
-        let epoch_end = partition.epochs.end_offset_for(last, log_end).map_or(log_end, |known| known.end);
+        let epoch_end = partition.epochs().end_offset_for(last, log_end).map_or(log_end, |known| known.end);
         Some(if last.0 < 0 { end } else { end.min(epoch_end) }.min(log_end))
     }
 
@@ -218,8 +209,8 @@ impl<D: Disk> ReplicaLog<D> {
     pub fn follower_truncation_offset(&self, key: PartitionKey, before: LeaderEpoch, to: Offset) -> Offset {
         let table = self.table.borrow();
         let Some(partition) = table.by_key(key) else { return to };
-        let ended = partition.epochs.end_offset_for(before, partition.log_end());
-        ended.map_or(to, |ended| to.min(ended.end)).max(partition.offsets.log_start())
+        let ended = partition.epochs().end_offset_for(before, partition.log_end());
+        ended.map_or(to, |ended| to.min(ended.end)).max(partition.offsets().log_start())
     }
 
     /// Like `LogReader::read`, but reads up to the locally durable offset instead of the high watermark. Returns at
@@ -261,12 +252,12 @@ impl<D: Disk> ReplicaLog<D> {
     ) -> Result<FetchedBatches<D::Chunk>, FetchError> {
         {
             let table = self.table.borrow();
-            if let Some(partition) = table.by_key(key).filter(|p| from >= p.offsets.durable()) {
+            if let Some(partition) = table.by_key(key).filter(|p| from >= p.offsets().durable()) {
                 let bounds = LogBounds::of(partition);
                 let (slices, aborted) = (SmallVec::new(), Vec::new());
                 let mut fetched =
                     FetchedBatches { bounds, next: from, slices, bytes: 0, full: false, aborted };
-                for batch in partition.in_flight.iter_from(from) {
+                for batch in partition.in_flight().iter_from(from) {
                     fetched.full = fetched.bytes > 0 && fetched.bytes + batch.bytes as usize > max_bytes;
                     if fetched.full {
                         break;
@@ -355,13 +346,13 @@ impl<D: Disk> ReplicaLog<D> {
     #[must_use]
     pub fn high_watermark_reached_epoch_start(&self, key: PartitionKey) -> bool {
         let table = self.table.borrow();
-        table.by_key(key).is_none_or(|p| p.offsets.high_watermark() >= p.leader_start_offset)
+        table.by_key(key).is_none_or(|p| p.has_reached_leader_start())
     }
 
     /// Waits until everything appended so far is committed. Returns false if this broker's leadership ends first.
     #[must_use]
     pub async fn until_log_committed(&self, key: PartitionKey) -> bool {
-        let position = self.table.borrow().by_key(key).map(|p| (p.leader_epoch, p.log_end()));
+        let position = self.table.borrow().by_key(key).map(|p| (p.leader_epoch(), p.log_end()));
         let Some((epoch, end)) = position else { return false };
         self.until_committed(key, epoch, end).await
     }
@@ -372,7 +363,7 @@ impl<D: Disk> ReplicaLog<D> {
     pub fn commit_position(&self, key: PartitionKey) -> Option<(LeaderEpoch, Offset)> {
         let table = self.table.borrow();
         match table.by_key(key) {
-            Some(p) if p.role != Role::Follower => Some((p.leader_epoch, p.offsets.high_watermark())),
+            Some(p) if p.role() != Role::Follower => Some((p.leader_epoch(), p.offsets().high_watermark())),
             None if table.has_moved(key) => None,
             _ => Some((LeaderEpoch(-1), Offset::ZERO)),
         }

@@ -11,7 +11,7 @@ impl<D: Disk> ReplicaLog<D> {
     pub fn set_replicated_end(&self, key: PartitionKey, epoch: LeaderEpoch, end: Offset) {
         let mut table = self.table.borrow_mut();
         if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
-            partition.tombstones.note_replicated(epoch, end);
+            partition.tombstones_mut().note_replicated(epoch, end);
         }
     }
 
@@ -19,7 +19,7 @@ impl<D: Disk> ReplicaLog<D> {
     /// concurrently.
     pub fn tombstones_from(&self, key: PartitionKey, from: Offset) -> Tombstones {
         let table = self.table.borrow();
-        match table.by_key(key).filter(|partition| !partition.tombstones.is_complete_from(from)) {
+        match table.by_key(key).filter(|partition| !partition.tombstones().is_complete_from(from)) {
             None => Tombstones::Complete,
             Some(_) => Tombstones::MayBeMissing,
         }
@@ -30,14 +30,14 @@ impl<D: Disk> ReplicaLog<D> {
         let mut table = self.table.borrow_mut();
         // An open transaction outlives its deleted records, and still needs its marker.
         if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot))
-            && partition.producers.open_len() == 0
+            && partition.producers().open_len() == 0
         {
-            partition.tombstones.note_empty(epoch);
+            partition.tombstones_mut().note_empty(epoch);
         }
     }
 
     /// Whether the whole log was copied from the leader of `epoch`.
     pub fn is_copied_from(&self, key: PartitionKey, epoch: LeaderEpoch) -> bool {
-        self.table.borrow().by_key(key).is_some_and(|p| p.tombstones.is_copied_from(epoch))
+        self.table.borrow().by_key(key).is_some_and(|p| p.tombstones().is_copied_from(epoch))
     }
 }

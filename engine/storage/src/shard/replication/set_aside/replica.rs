@@ -20,7 +20,12 @@ impl<D: Disk> SetAside<D> {
         let (slot, is_quarantined, is_sealed, open_block) = {
             let table = self.table.borrow();
             let Some((slot, partition)) = table.slot(key).zip(table.by_key(key)) else { return Ok(()) };
-            (slot, partition.quarantined, partition.segment.sealed, partition.segment.open.clone())
+            (
+                slot,
+                partition.health().is_quarantined(),
+                partition.segment().sealed,
+                partition.segment().open.clone(),
+            )
         };
         if is_quarantined {
             // Sealing would overwrite and truncate the records beyond the recovered log end.

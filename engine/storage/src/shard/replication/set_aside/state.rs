@@ -82,8 +82,8 @@ impl<D: Disk> SetAside<D> {
     pub fn describe(&self, key: PartitionKey, reason: SetAsideReason) -> Option<SetAsideManifest> {
         let table = self.table.borrow();
         let partition = table.by_key(key)?;
-        let (first, end) = (partition.offsets.log_start(), partition.log_end());
-        let last_epoch = partition.epochs.epoch_of(end.plus(-1)).unwrap_or(LeaderEpoch(-1));
+        let (first, end) = (partition.offsets().log_start(), partition.log_end());
+        let last_epoch = partition.epochs().epoch_of(end.plus(-1)).unwrap_or(LeaderEpoch(-1));
         let topic = self.env.topic_name(key).to_string();
         Some(SetAsideManifest { reason, topic, key, first, end, last_epoch })
     }

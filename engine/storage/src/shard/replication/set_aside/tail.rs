@@ -73,7 +73,7 @@ impl<D: Disk> SetAside<D> {
             FetchError::Corrupt(_) | FetchError::Disk(DiskError { fault: DiskFault::NotFound, .. }) => {
                 let partition = self.table.hosted(key)?;
                 partition
-                    .written
+                    .written()
                     .iter()
                     .map(|segment| segment.base)
                     .find(|base| *base > from)
@@ -88,8 +88,8 @@ impl<D: Disk> SetAside<D> {
     /// Saves the segment data beyond the end of a quarantined log, which lifting the quarantine would delete.
     pub async fn keep_unrecovered(&self, key: PartitionKey) -> Result<(), SetAsideError> {
         let active =
-            self.table.borrow().by_key(key).filter(|p| p.quarantined).map(|partition| {
-                (partition.written.active().base, u64::from(partition.written.active().bytes))
+            self.table.borrow().by_key(key).filter(|p| p.health().is_quarantined()).map(|partition| {
+                (partition.written().active().base, u64::from(partition.written().active().bytes))
             });
         let Some((log, (active, active_bytes))) = self.describe(key, SetAsideReason::Unrecovered).zip(active)
         else {

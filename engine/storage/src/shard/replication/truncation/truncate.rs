@@ -133,9 +133,10 @@ impl<D: Disk> Truncator<D> {
         to: Offset,
         epoch: LeaderEpoch,
     ) -> Result<(), TruncateError> {
-        let slot = self.quiescer.quiesce(key).await?;
+        let quiesced = self.quiescer.quiesce(key).await?;
+        let slot = quiesced.slot();
         let result = self.truncate_quiesced(slot, key, to, epoch).await;
-        self.quiescer.end_quiesce(slot);
+        quiesced.end();
         result
     }
 
@@ -150,18 +151,18 @@ impl<D: Disk> Truncator<D> {
             let mut table = self.table.borrow_mut();
             let partition = table.partition(slot).ok_or(TruncateError::UnknownPartition)?;
             let (current, log_start, log_end) =
-                (partition.leader_epoch, partition.offsets.log_start(), partition.log_end());
+                (partition.leader_epoch(), partition.offsets().log_start(), partition.log_end());
             if epoch < current {
                 return Err(TruncateError::StaleEpoch { asked: epoch, current });
             }
-            partition.leader_epoch = epoch;
+            partition.raise_leader_epoch(epoch);
             if to < log_start || to > log_end {
                 return Err(TruncateError::OutOfRange { asked: to, log_start, log_end });
             }
-            if to == log_end && !partition.quarantined {
+            if to == log_end && !partition.health().is_quarantined() {
                 return Ok(());
             }
-            PartitionState { producers: partition.producers.clone(), ..partition.to_state() }
+            PartitionState { producers: partition.producers().clone(), ..partition.to_state() }
         };
         let retained = if to == state.log_start { None } else { self.retained_segment(key, to).await? };
         if !planted(Bug::ProducersNotCut) {
@@ -213,17 +214,18 @@ impl<D: Disk> Truncator<D> {
         epoch: LeaderEpoch,
         may_discard: impl Fn(Range<Offset>) -> bool,
     ) -> Result<(), TruncateError> {
-        let slot = self.quiescer.quiesce(key).await?;
+        let quiesced = self.quiescer.quiesce(key).await?;
+        let slot = quiesced.slot();
         let result = async {
             let mut state = {
                 let mut table = self.table.borrow_mut();
                 let partition = table.partition(slot).ok_or(TruncateError::UnknownPartition)?;
                 let (current, log_start, log_end) =
-                    (partition.leader_epoch, partition.offsets.log_start(), partition.log_end());
+                    (partition.leader_epoch(), partition.offsets().log_start(), partition.log_end());
                 if epoch < current {
                     return Err(TruncateError::StaleEpoch { asked: epoch, current });
                 }
-                partition.leader_epoch = epoch;
+                partition.raise_leader_epoch(epoch);
                 if !may_discard(log_start..log_end) {
                     return Err(TruncateError::OutOfRange { asked: at, log_start, log_end });
                 }
@@ -249,7 +251,7 @@ impl<D: Disk> Truncator<D> {
             .await
         };
         let result = result.await;
-        self.quiescer.end_quiesce(slot);
+        quiesced.end();
         if result.is_ok() {
             tracing::info!(topic = %self.env.topic_name(key), partition = %key, start = at.0, "discarded the local log and restarted it at the leader's log start offset");
         }
@@ -273,7 +275,7 @@ impl<D: Disk> Truncator<D> {
             "{key}: the index is of another segment"
         );
         // Recheck the epoch: a leader elected in the meantime may depend on the records being truncated.
-        let is_current = |partition: &Partition<D>| partition.leader_epoch == epoch;
+        let is_current = |partition: &Partition<D>| partition.leader_epoch() == epoch;
         let apply = |table: &mut Partitions<D>| self.replace_partition_state(table, slot, state.clone(), now);
         let ticket =
             self.journal.push_state(slot, &state, is_current, apply).await.map_err(|error| match error {
@@ -367,7 +369,7 @@ impl<D: Disk> Truncator<D> {
         let bases: Vec<Offset> = {
             let table = self.table.borrow();
             let partition = table.by_key(key).ok_or(TruncateError::UnknownPartition)?;
-            partition.written.iter().rev().map(|s| s.base).filter(|base| *base < to).collect()
+            partition.written().iter().rev().map(|s| s.base).filter(|base| *base < to).collect()
         };
         for base in bases {
             let source = self
@@ -405,8 +407,8 @@ impl<D: Disk> Truncator<D> {
         let (interval, max_timestamp) = {
             let table = self.table.borrow();
             let partition = table.by_key(source.key).ok_or(TruncateError::UnknownPartition)?;
-            let segment = partition.written.find(source.base);
-            (partition.settings.index_interval_bytes, segment.map_or(NO_TIMESTAMP, |s| s.max.timestamp))
+            let segment = partition.written().find(source.base);
+            (partition.settings().index_interval_bytes, segment.map_or(NO_TIMESTAMP, |s| s.max.timestamp))
         };
         let near = if index.end() == 0 { source.base } else { to.plus(-1) };
         let walk = self.verifier.start_header_walk(source, near).await;
@@ -422,7 +424,8 @@ impl<D: Disk> Truncator<D> {
         });
         let first_removed = first_removed.await.map_err(|error| map_read_error(error, to))?;
         let table = self.table.borrow();
-        let corrupt_ranges = &table.by_key(source.key).ok_or(TruncateError::UnknownPartition)?.corrupt_ranges;
+        let corrupt_ranges =
+            table.by_key(source.key).ok_or(TruncateError::UnknownPartition)?.corrupt_ranges();
         let corrupt = corrupt_ranges.holding(to);
         let splits_range = corrupt.is_some_and(|range| range.first < to);
         if splits_range || last.is_some_and(|(_, next)| next > to) {
@@ -441,7 +444,7 @@ impl<D: Disk> Truncator<D> {
     async fn index_below(&self, source: &SegmentSource<D>, to: Offset) -> Result<IndexTail, TruncateError> {
         let in_memory = {
             let table = self.table.borrow();
-            let index = &table.by_key(source.key).ok_or(TruncateError::UnknownPartition)?.segment.index;
+            let index = &table.by_key(source.key).ok_or(TruncateError::UnknownPartition)?.segment().index;
             (index.base() == source.base).then(|| index.clone())
         };
         let offsets = in_memory.as_ref().map(|index| index.offsets.clone());
@@ -465,7 +468,7 @@ impl<D: Disk> Truncator<D> {
         let closed = {
             let table = self.table.borrow();
             let partition = table.by_key(source.key).ok_or(TruncateError::UnknownPartition)?;
-            partition.aborted.of(source.base).map(|index| index.sums.clone())
+            partition.aborted().of(source.base).map(|index| index.sums.clone())
         };
         if closed.is_none() && in_memory.as_ref().is_none_or(FileTail::is_empty) {
             return Ok(FileTail::new());
@@ -549,9 +552,7 @@ impl<D: Disk> Truncator<D> {
     fn replace_partition_state(&self, table: &mut Partitions<D>, slot: u32, state: PartitionState, now: Now) {
         self.segment_reader.invalidate_read_caches(state.key);
         let Some(partition) = table.partition(slot) else { return };
-        *partition = partition.rebuilt_from(state);
-        // Roll, so that new batches go to a new file where a delayed write to the truncated segment cannot hit them.
-        partition.head.roll(now);
+        partition.replace_log(state, now);
         table.note_change(slot);
     }
 }

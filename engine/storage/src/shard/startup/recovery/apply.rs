@@ -28,7 +28,7 @@ impl<D: Disk> Recovery<D> {
     fn is_unflushed_loss(&self, lane: Lane, partition: &Partition<D>) -> bool {
         // The topic may have become durable since its records entered the relaxed lane.
         let has_no_other_cause = lane == Lane::Relaxed && self.report.frames_corrupt == 0;
-        self.lost_unflushed[lane] && (partition.settings.is_relaxed() || has_no_other_cause)
+        self.lost_unflushed[lane] && (partition.settings().is_relaxed() || has_no_other_cause)
     }
 
     /// Whether an entry in a frame above the flush mark may be applied. An extent qualifies only if its blocks reached
@@ -61,7 +61,9 @@ impl<D: Disk> Recovery<D> {
         }
         let table = self.shards[owner].inner.table.borrow();
         table.by_key(place.key).is_some_and(|p| {
-            p.generation == place.generation && !p.quarantined && p.head.end() == place.base_offset
+            p.generation() == place.generation
+                && !p.health().is_quarantined()
+                && p.head().end() == place.base_offset
         })
     }
 
@@ -75,9 +77,9 @@ impl<D: Disk> Recovery<D> {
         let mut table = self.shards[owner].inner.table.borrow_mut();
         let Some(slot) = table.slot(key) else { return };
         let Some(partition) = table.partition(slot) else { return };
-        let end = if is_from_other_core { Offset(i64::MAX) } else { partition.head.end() };
-        let is_recovered = (recorded.generation(), recorded.end()) <= (partition.generation, end);
-        if is_recovered || partition.quarantined || self.ended.contains_key(&key) {
+        let end = if is_from_other_core { Offset(i64::MAX) } else { partition.head().end() };
+        let is_recovered = (recorded.generation(), recorded.end()) <= (partition.generation(), end);
+        if is_recovered || partition.health().is_quarantined() || self.ended.contains_key(&key) {
             return;
         }
         if self.is_unflushed_loss(lane, partition) {
@@ -111,10 +113,11 @@ impl<D: Disk> Recovery<D> {
         let Some(slot) = table.slot(place.key) else { return };
         let now = Now { wall: place.appended_at, ..shard.inner.clock.now() };
         let Some(partition) = table.partition(slot) else { return };
-        if is_from_other_core || place.generation != partition.generation || entry.kind == EntryKind::State {
+        if is_from_other_core || place.generation != partition.generation() || entry.kind == EntryKind::State
+        {
             // A lower generation predates a truncation or a move to another core. A higher one means that the state
             // entry which started it was lost to corruption.
-            if place.generation > partition.generation && !partition.quarantined {
+            if place.generation > partition.generation() && !partition.health().is_quarantined() {
                 quarantine(&shard.inner.env, partition, sequence, &mut self.report);
             }
             return;
@@ -122,8 +125,8 @@ impl<D: Disk> Recovery<D> {
         self.old_owner.entry(place.key).or_insert(core);
         if entry.kind == EntryKind::LogStart {
             // This also applies to a quarantined partition, so that deleted records stay deleted.
-            if place.base_offset <= partition.head.end() {
-                partition.offsets.raise_log_start(place.base_offset);
+            if place.base_offset <= partition.head().end() {
+                partition.raise_log_start(place.base_offset);
             } else if let Some(lost) =
                 Lane::ALL.into_iter().find(|lane| self.is_unflushed_loss(*lane, partition))
             {
@@ -133,16 +136,16 @@ impl<D: Disk> Recovery<D> {
                 *start = place.base_offset.max(*start);
                 self.ended.insert(place.key, lost);
             } else {
-                partition.offsets.raise_log_start(partition.head.end());
+                partition.raise_log_start(partition.head().end());
                 // Consumers could see offsets up to this one, so appending below it would reuse offsets.
-                if !partition.quarantined {
+                if !partition.health().is_quarantined() {
                     quarantine(&shard.inner.env, partition, sequence, &mut self.report);
                 }
             }
             return;
         }
         // A durable batch after lost relaxed ones was acknowledged, so it must not be dropped silently.
-        if partition.quarantined
+        if partition.health().is_quarantined()
             || self.ended.get(&place.key).is_some_and(|lost| *lost == Lane::Durable || lane == Lane::Relaxed)
         {
             return;
@@ -151,11 +154,10 @@ impl<D: Disk> Recovery<D> {
         let Some(bytes) = header.total_bytes() else { return };
         let at =
             u32::try_from(place.position).map(|position| BatchLocation { segment: place.segment, position });
-        let interval = partition.settings.index_interval_bytes;
-        let applied = at.ok().map(|at| partition.head.apply(header, at, now, interval));
+        let applied = at.ok().map(|at| partition.replay_batch(header, at, now));
         match applied {
             Some(Ok(Applied::Already)) => return,
-            Some(Ok(_)) => partition.offsets.append_to(partition.head.end()),
+            Some(Ok(_)) => {}
             // Earlier batches of this relaxed topic were never flushed and are lost.
             Some(Err(_)) if self.is_unflushed_loss(lane, partition) => {
                 self.ended.insert(place.key, lane);
@@ -170,12 +172,7 @@ impl<D: Disk> Recovery<D> {
             true => entry.payload.get(HEADER_BYTES..).and_then(|records| EndMarker::read(header, records)),
             false => None,
         };
-        if !planted(Bug::ReplayWithoutProducers) {
-            partition.producers.apply_with(header, end);
-        }
-        if !planted(Bug::ReplayWithoutEpochs) {
-            partition.epochs.assign(place.leader_epoch, place.base_offset);
-        }
+        partition.replay_producer_and_epoch(header, end, place);
         let held = if entry.kind == EntryKind::Extent {
             TailBatchLayout::HeadAndTail
         } else {
@@ -212,11 +209,11 @@ fn quarantine<D: Disk>(
     report: &mut RecoveryReport,
 ) {
     tracing::error!(
-        topic = %env.topic_name(partition.key),
-        partition = %partition.key,
+        topic = %env.topic_name(partition.key()),
+        partition = %partition.key(),
         sequence,
         "quarantined a partition with records missing from the journal; its data is kept, but it rejects appends"
     );
-    partition.quarantined = true;
-    report.partitions_quarantined.push(partition.key);
+    partition.health_mut().quarantine();
+    report.partitions_quarantined.push(partition.key());
 }

@@ -6,7 +6,6 @@ use base::{CoreId, Now};
 use super::error::RecoveryError;
 use super::state::Recovery;
 use crate::partition::assignment::HostedPartition;
-use crate::partition::deferred::DeferredRanges;
 use crate::partition::stored::PartitionState;
 use crate::shard::components::Shard;
 use crate::shard::context::settings::CoreState;
@@ -65,18 +64,18 @@ impl<D: Disk> Recovery<D> {
         let mut leaving = Vec::new();
         for (_, shard) in self.shards.iter().filter(|(new, _)| **new != core) {
             for partition in shard.inner.table.borrow_mut().iter_mut() {
-                if partition.deferred.is_empty() || self.old_owner.get(&partition.key) != Some(&core) {
+                if partition.deferred().is_empty() || self.old_owner.get(&partition.key()) != Some(&core) {
                     continue;
                 }
                 let hosted = HostedPartition {
-                    topic_name: shard.inner.env.topic_name(partition.key).to_string(),
-                    key: partition.key,
+                    topic_name: shard.inner.env.topic_name(partition.key()).to_string(),
+                    key: partition.key(),
                     core,
-                    leader_epoch: partition.leader_epoch,
-                    settings: (*partition.settings).clone(),
+                    leader_epoch: partition.leader_epoch(),
+                    settings: partition.settings().clone(),
                 };
                 leaving.push((hosted, partition.to_state()));
-                partition.deferred = DeferredRanges::default();
+                partition.give_up_deferred_ranges();
             }
         }
         leaving

@@ -12,7 +12,6 @@ use super::replay::set_aside_name;
 use super::state::Recovery;
 use crate::journal::{Lane, PerLane};
 use crate::log::names::SegmentFile;
-use crate::partition::segment_writer::ActiveSegment;
 use crate::partition::stored::PartitionState;
 
 impl<D: Disk> Recovery<D> {
@@ -24,24 +23,11 @@ impl<D: Disk> Recovery<D> {
             let mut table = shard.inner.table.borrow_mut();
             for partition in table.iter_mut() {
                 if let Some(start) =
-                    self.resume_offsets.get(&partition.key).filter(|_| !partition.quarantined)
+                    self.resume_offsets.get(&partition.key()).filter(|_| !partition.health().is_quarantined())
                 {
-                    partition.offsets.reset_to(*start);
-                    partition.head.skip_to(*start, now);
-                    partition.written.skip_to(*start, now);
-                    partition.segment = ActiveSegment::new(*start);
+                    partition.skip_to(*start, now);
                 }
-                let end = partition.written.end();
-                let emptied = partition.offsets.log_start() == end && partition.head.end() == end;
-                if emptied && !partition.quarantined && partition.written.active().bytes > 0 {
-                    partition.head.roll(now);
-                    partition.written.roll(now);
-                    let base = partition.written.active().base;
-                    partition.head.drop_before(base);
-                    partition.written.drop_before(base);
-                    partition.segment = ActiveSegment::new(base);
-                }
-                partition.deferred.clip(&partition.written);
+                partition.roll_if_emptied(now);
             }
         }
     }
@@ -51,8 +37,10 @@ impl<D: Disk> Recovery<D> {
         for key in &self.restored_from_journal {
             let (bases, end): (BTreeSet<Offset>, Offset) = {
                 let table = self.shards[&self.owner[key]].inner.table.borrow();
-                let Some(partition) = table.by_key(*key).filter(|p| !p.quarantined) else { continue };
-                (partition.written.iter().map(|segment| segment.base).collect(), partition.written.end())
+                let Some(partition) = table.by_key(*key).filter(|p| !p.health().is_quarantined()) else {
+                    continue;
+                };
+                (partition.written().iter().map(|segment| segment.base).collect(), partition.written().end())
             };
             let dir = FileName::partition_dir(*key);
             let mut stale = self.disk.list(&dir).await?;
@@ -95,7 +83,7 @@ impl<D: Disk> Recovery<D> {
             let Some(slot) = table.slot(*key) else { continue };
             let Some(partition) = table.partition(slot) else { continue };
             leaving.entry(*old_core).or_default().push(partition.to_state());
-            partition.generation += 1;
+            partition.begin_generation(partition.generation() + 1);
         }
         let skips = self.has_abandoned_frames || !self.corrupt_files.is_empty();
         let positions = PerLane::from_fn(|lane| self.numbering[lane].restart(skips));

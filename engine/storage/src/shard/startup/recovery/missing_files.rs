@@ -86,7 +86,7 @@ impl<D: Disk> Recovery<D> {
             let Some(owner) = self.owner.get(&key) else { continue };
             let mut table = self.shards[owner].inner.table.borrow_mut();
             if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot)) {
-                partition.incomplete = true;
+                partition.health_mut().on_files_missing();
             }
         }
     }
@@ -132,7 +132,7 @@ impl<D: Disk> Recovery<D> {
         let Some(owner) = self.owner.get(&key) else { return };
         let mut table = self.shards[owner].inner.table.borrow_mut();
         if let Some(partition) = table.slot(key).and_then(|slot| table.partition(slot))
-            && !std::mem::replace(&mut partition.quarantined, true)
+            && partition.health_mut().quarantine()
         {
             self.report.partitions_quarantined.push(key);
             self.has_missing_files = true;

@@ -341,8 +341,8 @@ impl<D: Disk> Recovery<D> {
         self.has_abandoned_frames = true;
         for shard in self.shards.values() {
             for partition in shard.inner.table.borrow_mut().iter_mut() {
-                if !std::mem::replace(&mut partition.quarantined, true) {
-                    self.report.partitions_quarantined.push(partition.key);
+                if partition.health_mut().quarantine() {
+                    self.report.partitions_quarantined.push(partition.key());
                 }
             }
         }

@@ -80,12 +80,12 @@ impl<D: Disk> Recovery<D> {
             let mut table = self.shards[owner].inner.table.borrow_mut();
             let Some(slot) = table.slot(key) else { continue };
             let Some(partition) = table.partition(slot) else { continue };
-            if state.generation <= partition.generation {
+            if state.generation <= partition.generation() {
                 continue;
             }
             let before = self.old_owner.insert(key, core);
             self.stale_owners.extend(before.map(|core| (key, core)));
-            *partition = partition.rebuilt_from(state);
+            partition.replay_state(state);
             self.restored_from_journal.push(key);
             self.report.states += 1;
         }

@@ -74,7 +74,7 @@ impl<D: Disk> Recovery<D> {
     /// Call this once the segments are complete, and before the new checkpoints.
     pub(super) async fn set_aside_strays(&mut self) -> DiskResult<()> {
         let Some(shard) = self.shards.remove(&STRAY_SHARD) else { return Ok(()) };
-        let keys: BTreeSet<_> = shard.inner.table.borrow().iter().map(|partition| partition.key).collect();
+        let keys: BTreeSet<_> = shard.inner.table.borrow().iter().map(|partition| partition.key()).collect();
         self.report.partitions_quarantined.retain(|key| !keys.contains(key));
         for key in keys {
             self.owner.remove(&key);

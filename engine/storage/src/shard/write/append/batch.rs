@@ -10,8 +10,8 @@ use super::state::{AppendState, Appender, LargeBatch};
 use crate::journal::{BatchPlacement, FRAME_BYTES_MAX};
 use crate::log::ProducerTable;
 use crate::log::producers::{ProducerError, SequenceVerdict};
+use crate::partition::append::JournaledBatch;
 use crate::partition::assignment::Role;
-use crate::partition::hosted::QuiesceState;
 use crate::shard::context::table::state::Partitions;
 use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::read::segment_reader::read_budget::READ_HEADROOM_SHARE;
@@ -194,7 +194,7 @@ impl<D: Disk> Appender<D> {
         if let Some(slot) = table.slot(key)
             && let Some(partition) = table.partition(slot)
         {
-            partition.producers.refuse(header);
+            partition.on_rejected(header);
         }
     }
 
@@ -207,7 +207,7 @@ impl<D: Disk> Appender<D> {
         }
         let (slot, commit) = (last.slot, *last.commit.get_or_insert(self.journal.commits()));
         // An offline partition keeps its batch, but memory stays bounded because it accepts no further appends.
-        let evicted = table.partition(slot).is_none_or(|p| p.tail.evict(commit) || p.offline);
+        let evicted = table.partition(slot).is_none_or(|p| p.evict_tail(commit) || p.health().is_offline());
         if evicted {
             state.large = None;
         } else {
@@ -258,10 +258,10 @@ impl<D: Disk> Appender<D> {
         let open_is_empty = self.journal.frame(lane).is_empty();
         let bytes_before = self.journal.frame(lane).bytes();
         let partition = table.partition(slot).expect("by_key contains only hosted partitions");
-        if partition.offline || partition.lacks_records() {
+        if partition.health().is_offline() || partition.lacks_records() {
             return Err(AppendError::Offline);
         }
-        if let QuiesceState::Quiesced { since, .. } = partition.quiesce {
+        if let Some(since) = partition.quiescence().since() {
             let timed_out = now.mono.since(since) > QUIESCE_WAIT_MAX;
             return Err(if timed_out { AppendError::Moved } else { AppendError::Backpressure });
         }
@@ -269,23 +269,23 @@ impl<D: Disk> Appender<D> {
             true => EndMarker::read(header, &batch[HEADER_BYTES..]),
             false => None,
         };
-        let log_start = partition.offsets.log_start();
+        let log_start = partition.offsets().log_start();
         let (purpose, leader_epoch, verdict) = match origin {
-            AppendOrigin::Local(..) if partition.role == Role::Follower => {
+            AppendOrigin::Local(..) if partition.role() == Role::Follower => {
                 return Err(AppendError::NotLeader);
             }
             AppendOrigin::Local(purpose, txn_check) => {
                 let verdict =
-                    check_producer_state(&partition.producers, header, end, txn_check).map_err(|error| {
+                    check_producer_state(partition.producers(), header, end, txn_check).map_err(|error| {
                         match error {
                             // The original batch may not be replicated yet, so make the producer retry.
-                            ProducerError::Old { end, .. } if end > partition.offsets.high_watermark() => {
+                            ProducerError::Old { end, .. } if end > partition.offsets().high_watermark() => {
                                 AppendError::Moved
                             }
                             error => AppendError::Producer(error),
                         }
                     })?;
-                (purpose, partition.leader_epoch, verdict)
+                (purpose, partition.leader_epoch(), verdict)
             }
             AppendOrigin::Replication(_) if header.base_offset() != partition.log_end() => {
                 return Err(AppendError::NonContiguous);
@@ -312,7 +312,7 @@ impl<D: Disk> Appender<D> {
             }
         }
         let plan = partition.plan(batch.len(), header, now).map_err(|_| {
-            let segment_bytes = partition.settings.segment_bytes;
+            let segment_bytes = partition.settings().segment_bytes;
             AppendError::LargerThanSegment { bytes: batch.len(), segment_bytes }
         })?;
         if !self.space.admits(purpose, batch.len() as u64) {
@@ -320,8 +320,8 @@ impl<D: Disk> Appender<D> {
             return Err(AppendError::NoSpace);
         }
         let place = BatchPlacement {
-            key: partition.key,
-            generation: partition.generation,
+            key: partition.key(),
+            generation: partition.generation(),
             leader_epoch,
             base_offset: plan.base_offset,
             last_offset: plan.base_offset.plus(i64::from(header.last_offset_delta())),
@@ -358,17 +358,21 @@ impl<D: Disk> Appender<D> {
         let partition = table.partition(slot).expect("the partition is still hosted");
         let mut stamped = *header;
         stamped.stamp(place.base_offset, place.leader_epoch);
-        let (known, open) = (partition.producers.len(), partition.producers.open_len());
-        partition.on_appended((&stamped, end), &place, flush, now);
-        let new_producers = partition.producers.len().saturating_sub(known);
-        let opened = partition.producers.open_len().saturating_sub(open);
-        partition.log_end_frame = sequence;
-        partition.last_batch_bytes = batch.len() as u32;
+        let (known, open) = (partition.producers().len(), partition.producers().open_len());
+        let journaled = JournaledBatch {
+            header: &stamped,
+            marker: end,
+            place: &place,
+            bytes: batch.len(),
+            sequence,
+            needs_flush: flush,
+        };
+        partition.on_appended(journaled, now);
+        let new_producers = partition.producers().len().saturating_sub(known);
+        let opened = partition.producers().open_len().saturating_sub(open);
         if partition.benefits_from_reuse(settings) {
-            self.recycler.note_reuse_demand(partition.key);
+            self.recycler.note_reuse_demand(partition.key());
         }
-        partition.appended_totals.0 += batch.len() as u64;
-        partition.appended_totals.1 += u64::from(records);
         table.track_new_producers(new_producers, opened);
         {
             let mut stats = self.env.stats();
@@ -403,14 +407,14 @@ impl AppendState {
         else {
             return error;
         };
-        partition.producers.refuse(header);
+        partition.on_rejected(header);
         match error {
             AppendError::NoSpace | AppendError::Offline => {
-                self.storage_refusals.note(key, &partition.producers, header);
+                self.storage_refusals.note(key, partition.producers(), header);
                 error
             }
             AppendError::Producer(ProducerError::OutOfOrder { .. })
-                if self.storage_refusals.blocks(key, &partition.producers, header) =>
+                if self.storage_refusals.blocks(key, partition.producers(), header) =>
             {
                 AppendError::Offline
             }

@@ -47,7 +47,7 @@ impl<D: Disk> Appender<D> {
             return None;
         }
         let table = self.table.borrow();
-        let producers = &table.by_key(key)?.producers;
+        let producers = table.by_key(key)?.producers();
         let entry = producers.get(header.producer_id());
         let is_open = entry
             .is_some_and(|entry| entry.txn_first_offset.is_some() && entry.epoch == header.producer_epoch());
@@ -92,7 +92,7 @@ impl<D: Disk> Appender<D> {
     #[must_use]
     pub fn verification_of(&self, key: PartitionKey, producer_id: i64) -> Verification {
         let table = self.table.borrow();
-        let entry = table.by_key(key).and_then(|partition| partition.producers.get(producer_id));
+        let entry = table.by_key(key).and_then(|partition| partition.producers().get(producer_id));
         marker_only_verification(entry.and_then(ProducerEntry::last_marker))
     }
 
@@ -123,14 +123,14 @@ impl<D: Disk> Appender<D> {
     #[must_use]
     pub fn open_transaction(&self, key: PartitionKey, producer_id: i64) -> Option<OpenTransaction> {
         let table = self.table.borrow();
-        let entry = table.by_key(key)?.producers.get(producer_id)?;
+        let entry = table.by_key(key)?.producers().get(producer_id)?;
         Some(OpenTransaction { producer_epoch: entry.epoch, first_offset: entry.txn_first_offset? })
     }
 
     /// The last stable offset (LSO), below which every transaction has ended. It never exceeds the high watermark.
     #[must_use]
     pub fn last_stable_offset(&self, key: PartitionKey) -> Option<Offset> {
-        Some(self.table.borrow().by_key(key)?.offsets.last_stable())
+        Some(self.table.borrow().by_key(key)?.offsets().last_stable())
     }
 }
 

@@ -127,7 +127,7 @@ impl<D: Disk> Backfiller<D> {
                 .table
                 .borrow_mut()
                 .partition(slot)
-                .map(|p| (p.key, p.deferred.in_oldest_file().to_vec()))
+                .map(|p| (p.key(), p.deferred().in_oldest_file().to_vec()))
             else {
                 continue;
             };
@@ -142,17 +142,20 @@ impl<D: Disk> Backfiller<D> {
 
     /// Ends the delay for partitions whose backfill has failed.
     pub(in crate::shard) fn retry_failed(&self) {
-        self.table.borrow_mut().iter_mut().for_each(|partition| partition.backfill_retry_at = Instant(0));
+        self.table
+            .borrow_mut()
+            .iter_mut()
+            .for_each(|partition| partition.schedule_mut().retry_backfill_at(Instant(0)));
     }
 
     /// The incarnation of the oldest file that can be backfilled, and the partitions that need it.
     fn oldest_file(&self) -> Option<(u64, Vec<u32>)> {
         let (table, now) = (self.table.borrow(), self.clock.now().mono);
         let candidates = table.slots().iter().zip(0..).filter_map(|(partition, slot)| {
-            let partition = partition
-                .as_deref()
-                .filter(|p| !p.is_quiesced() && !p.incomplete && p.backfill_retry_at <= now)?;
-            Some((partition.deferred.as_slice().first()?.first.incarnation, slot))
+            let partition = partition.as_deref().filter(|p| {
+                !p.is_quiesced() && !p.health().is_incomplete() && p.schedule().may_backfill(now)
+            })?;
+            Some((partition.deferred().as_slice().first()?.first.incarnation, slot))
         });
         let oldest = candidates.clone().map(|(file, _)| file).min()?;
         Some((oldest, candidates.filter(|(file, _)| *file == oldest).map(|(_, slot)| slot).collect()))
@@ -164,8 +167,8 @@ impl<D: Disk> Backfiller<D> {
             && let Some(partition) = self.table.borrow_mut().partition(slot)
         {
             let delay = if self.health.is_draining() { Duration::MAX } else { RETRY_INTERVAL };
-            partition.backfill_retry_at = self.clock.now().mono.after(delay);
-            tracing::warn!(topic = %self.env.topic_name(partition.key), partition = %partition.key, %error, "backfill failed; the records stay in the journal until a retry succeeds");
+            partition.schedule_mut().retry_backfill_at(self.clock.now().mono.after(delay));
+            tracing::warn!(topic = %self.env.topic_name(partition.key()), partition = %partition.key(), %error, "backfill failed; the records stay in the journal until a retry succeeds");
         }
         result
     }

@@ -14,6 +14,7 @@ use crate::partition::next_write::SegmentFailure;
 use crate::partition::segment_file::FileKey;
 use crate::shard::disk::space::admission::AppendPurpose;
 use crate::shard::write::backlog::read::{DeferredRead, Unreadable};
+use crate::shard::write::buffer::write_guard::WriteGuard;
 
 /// The bytes per step and flush. A larger step would stall commits on a throttled disk.
 pub(super) const STEP_BYTES: u64 = 1 << 20;
@@ -44,7 +45,7 @@ impl<D: Disk> Backfiller<D> {
         unreadable: Unreadable,
     ) -> DiskResult<()> {
         let last =
-            self.table.borrow_mut().partition(slot).and_then(|p| p.deferred.as_slice().last().copied());
+            self.table.borrow_mut().partition(slot).and_then(|p| p.deferred().as_slice().last().copied());
         let Some(last) = last else { return Ok(()) };
         while let Some((log, range)) = self.first_range(slot)
             && (range.segment, range.start) < (last.segment, last.end)
@@ -64,11 +65,12 @@ impl<D: Disk> Backfiller<D> {
     /// Like [`Self::backfill_partition`], for a caller that holds the partition's write lock.
     pub(in crate::shard) async fn backfill_locked(
         &self,
-        slot: u32,
+        guard: &WriteGuard<'_, D>,
         unreadable: Unreadable,
     ) -> DiskResult<()> {
+        let slot = guard.slot();
         while let Some(step) = Box::pin(self.read_step(slot, unreadable, SpaceBudget::Share)).await? {
-            Box::pin(self.write_step(slot, &step)).await?;
+            Box::pin(self.write_step(guard, &step)).await?;
         }
         Ok(())
     }
@@ -81,29 +83,26 @@ impl<D: Disk> Backfiller<D> {
         budget: SpaceBudget,
     ) -> DiskResult<()> {
         let Some(step) = self.read_step(slot, unreadable, budget).await? else { return Ok(()) };
-        if !self.lock_unless_quiesced(slot).await {
-            return Ok(());
-        }
-        let written = self.write_step(slot, &step).await;
-        self.buffer.unlock_partition_writes(slot);
+        let Some(guard) = self.lock_unless_quiesced(slot).await else { return Ok(()) };
+        let written = self.write_step(&guard, &step).await;
+        guard.unlock();
         // The segment workers skip a locked partition, so they may have dropped the request to rewrite it.
         let mut table = self.table.borrow_mut();
-        if table.partition(slot).is_some_and(|p| p.flush_failed) {
+        if table.partition(slot).is_some_and(|p| p.health().needs_rewrite()) {
             self.buffer.mark_write_due(&mut table, slot);
         }
         written
     }
 
     /// Takes the write lock. A partition that is quiesced for a move may never release it.
-    async fn lock_unless_quiesced(&self, slot: u32) -> bool {
+    async fn lock_unless_quiesced(&self, slot: u32) -> Option<WriteGuard<'_, D>> {
         loop {
             let wait = self.env.signals.files.wait();
-            match self.table.borrow_mut().partition(slot).filter(|p| !p.is_quiesced()) {
-                None => return false,
-                Some(partition) if partition.writing => {}
-                Some(partition) => {
-                    partition.writing = true;
-                    return true;
+            {
+                let mut table = self.table.borrow_mut();
+                table.partition(slot).filter(|p| !p.is_quiesced())?;
+                if let Some(guard) = self.buffer.try_lock_writes(&mut table, slot) {
+                    return Some(guard);
                 }
             }
             wait.await;
@@ -112,10 +111,10 @@ impl<D: Disk> Backfiller<D> {
 
     fn first_range(&self, slot: u32) -> Option<(FileKey, DeferredRange)> {
         let mut table = self.table.borrow_mut();
-        let partition = table.partition(slot).filter(|p| !p.incomplete)?;
+        let partition = table.partition(slot).filter(|p| !p.health().is_incomplete())?;
         self.backlog.skip_expired(partition);
-        let range = *partition.deferred.as_slice().first()?;
-        Some((FileKey { partition: partition.key, base: range.segment, kind: SegmentFile::Log }, range))
+        let range = *partition.deferred().as_slice().first()?;
+        Some((FileKey { partition: partition.key(), base: range.segment, kind: SegmentFile::Log }, range))
     }
 
     /// Whether the step's bytes are still the start of the partition's first range.
@@ -165,13 +164,14 @@ impl<D: Disk> Backfiller<D> {
         Ok(Some(Step { log, range, bytes, read }))
     }
 
-    async fn write_step(&self, slot: u32, step: &Step) -> DiskResult<()> {
+    async fn write_step(&self, guard: &WriteGuard<'_, D>, step: &Step) -> DiskResult<()> {
+        let slot = guard.slot();
         if !self.is_current(slot, step) {
             return Ok(());
         }
-        self.set_backfilling(slot, true);
+        let backfilling = guard.begin_backfill();
         let written = self.write_durably(slot, step).await;
-        self.set_backfilling(slot, false);
+        drop(backfilling);
         if let Err(error) = &written {
             self.space.record_if_out_of_space(error);
             self.recycler.record_if_timed_out(error);
@@ -182,17 +182,11 @@ impl<D: Disk> Backfiller<D> {
         written
     }
 
-    fn set_backfilling(&self, slot: u32, backfilling: bool) {
-        if let Some(partition) = self.table.borrow_mut().partition(slot) {
-            partition.backfilling = backfilling;
-        }
-    }
-
     async fn write_durably(&self, slot: u32, step: &Step) -> DiskResult<()> {
         if self.health.has_lost_directory() {
             return self.health.check_online();
         }
-        let flush_failures = || self.table.borrow_mut().partition(slot).map(|p| p.flush_failures);
+        let flush_failures = || self.table.borrow_mut().partition(slot).map(|p| p.health().flush_failures());
         let failures_before = flush_failures();
         let file = match self.files.open_file(step.log, Open::Existing).await {
             // The segment is lost, which readers report. Its range must not retain journal files forever.
@@ -233,7 +227,7 @@ impl<D: Disk> Backfiller<D> {
     fn complete(&self, slot: u32, step: &Step) {
         let (key, bytes) = (step.log.partition, step.bytes.len() as u64);
         if let Some(partition) = self.table.borrow_mut().partition(slot) {
-            partition.deferred.advance(step.range.start + bytes, step.read.next);
+            partition.on_backfilled(step.range.start + bytes, step.read.next);
         }
         self.env.stats().backlog_bytes_backfilled += bytes;
         if step.read.missing_bytes > 0 {

@@ -50,7 +50,7 @@ impl<D: Disk> Backlog<D> {
     /// Whether any of the `len` bytes at position `at` of a segment is deferred.
     pub(in crate::shard) fn overlaps(&self, key: PartitionKey, segment: Offset, at: u64, len: usize) -> bool {
         let table = self.table.borrow();
-        table.by_key(key).is_some_and(|p| !p.deferred.overlapping(segment, at..at + len as u64).is_empty())
+        table.by_key(key).is_some_and(|p| !p.deferred().overlapping(segment, at..at + len as u64).is_empty())
     }
 
     /// Like [`Disk::read`] on a segment's `file`, but includes the deferred blocks.
@@ -144,7 +144,7 @@ impl<D: Disk> Backlog<D> {
         positions: &Range<u64>,
     ) -> Option<DeferredRange> {
         let table = self.table.borrow();
-        let range = *table.by_key(key)?.deferred.overlapping(segment, positions.clone()).first()?;
+        let range = *table.by_key(key)?.deferred().overlapping(segment, positions.clone()).first()?;
         (range.start <= positions.start && positions.end <= range.end).then_some(range)
     }
 
@@ -171,7 +171,7 @@ impl<D: Disk> Backlog<D> {
         file: &D::File,
         positions: Range<u64>,
     ) -> DiskResult<Vec<u8>> {
-        let (deferred, written) = match self.table.borrow().by_key(key).map(|p| &p.deferred) {
+        let (deferred, written) = match self.table.borrow().by_key(key).map(|p| p.deferred()) {
             Some(ranges) => (
                 ranges.overlapping(segment, positions.clone()).to_vec(),
                 ranges.written_parts(segment, positions.clone()),

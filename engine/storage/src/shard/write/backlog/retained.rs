@@ -72,7 +72,7 @@ impl<D: Disk> Backlog<D> {
     /// The first and last incarnation of every range, sorted.
     fn spans(&self) -> Vec<(u64, u64)> {
         let table = self.table.borrow();
-        let ranges = table.iter().flat_map(|partition| partition.deferred.as_slice());
+        let ranges = table.iter().flat_map(|partition| partition.deferred().as_slice());
         let mut spans: Vec<_> =
             ranges.map(|range| (range.first.incarnation, range.last.incarnation)).collect();
         spans.sort_unstable();
@@ -81,16 +81,16 @@ impl<D: Disk> Backlog<D> {
 
     /// Drops the ranges of segments that retention has deleted. Their files may already be reused.
     pub(in crate::shard) fn skip_expired(&self, partition: &mut Partition<D>) {
-        self.env.stats().backlog_bytes_skipped += partition.deferred.remove_expired(&partition.written);
+        self.env.stats().backlog_bytes_skipped += partition.drop_expired_deferred_ranges();
     }
 
     /// Recomputes the backlog's size and the files that it needs from the partitions' ranges.
     pub(in crate::shard) fn refresh(&self) {
         let state = &mut *self.state.borrow_mut();
         (state.bytes, state.spanned_file_bytes, state.obsolete_files) = (0, 0, 0);
-        for partition in self.table.borrow_mut().iter_mut().filter(|p| !p.deferred.is_empty()) {
+        for partition in self.table.borrow_mut().iter_mut().filter(|p| !p.deferred().is_empty()) {
             self.skip_expired(partition);
-            state.bytes += partition.deferred.bytes();
+            state.bytes += partition.deferred().bytes();
         }
         let mut spans = self.spans().into_iter().peekable();
         for (incarnation, file) in &mut state.files {

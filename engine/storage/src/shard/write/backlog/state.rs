@@ -127,8 +127,8 @@ impl<D: Disk> Backlog<D> {
         let is_worthwhile =
             self.buffer.is_disk_saturated() && write.bytes >= write.batches.len() * AVERAGE_BATCH_BYTES_MIN;
         write.sources.len() == write.batches.len()
-            && !partition.settings.cleanup.compacts()
-            && !partition.is_being_copied
+            && !partition.settings().cleanup.compacts()
+            && !partition.files().is_being_copied()
             && (is_worthwhile || buggify(Site::DeferCopy))
             // Very large batches are read outside the buffer pool, which only `Disk::read_beside` limits.
             && write.sources.iter().all(|(_, bytes)| *bytes as usize <= IO_BYTES_MAX)
@@ -187,7 +187,7 @@ impl<D: Disk> Backlog<D> {
             file.list();
             let map = file.unsaved_map.as_mut().expect("a map is saved only after its last batch");
             let batch = MappedBatch { position: place.position, bytes, journal_position: source.position };
-            Rc::make_mut(map).push(partition.key, place.segment, batch);
+            Rc::make_mut(map).push(partition.key(), place.segment, batch);
         }
         let bytes = partition.defer(write, start);
         state.bytes += bytes;
@@ -203,7 +203,7 @@ impl<D: Disk> Backlog<D> {
         let retained = state.files.values().filter_map(|file| file.covered_bytes);
         let spare = state.spare.iter().filter_map(|number| self.journal.files.retained_bytes(*number));
         stats.backlog_file_bytes = retained.chain(spare).sum();
-        stats.backlog_bytes = self.table.borrow().iter().map(|partition| partition.deferred.bytes()).sum();
+        stats.backlog_bytes = self.table.borrow().iter().map(|partition| partition.deferred().bytes()).sum();
     }
 }
 

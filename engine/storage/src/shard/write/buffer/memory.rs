@@ -87,10 +87,10 @@ impl BufferState {
             let mut kept = 0;
             for i in 0..frame.slots.len() {
                 let slot = frame.slots[i];
-                let evicted = table.partition(slot).is_none_or(|p| p.tail.evict(sequence));
+                let evicted = table.partition(slot).is_none_or(|p| p.evict_tail(sequence));
                 if !evicted {
                     // Offline partitions are retried on the next tick, which avoids a busy loop.
-                    if table.partition(slot).is_some_and(|p| !p.offline) {
+                    if table.partition(slot).is_some_and(|p| !p.health().is_offline()) {
                         self.mark_write_due(table, slot);
                     }
                     frame.slots[kept] = slot;
@@ -99,8 +99,10 @@ impl BufferState {
             }
             frame.slots.truncate(kept);
             if kept > 0 {
-                let pinned_by_online =
-                    frame.slots.iter().any(|slot| table.partition(*slot).is_some_and(|p| !p.offline));
+                let pinned_by_online = frame
+                    .slots
+                    .iter()
+                    .any(|slot| table.partition(*slot).is_some_and(|p| !p.health().is_offline()));
                 pinned.push(frame);
                 if pinned_by_online {
                     break;

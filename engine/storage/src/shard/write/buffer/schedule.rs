@@ -8,6 +8,7 @@ use base::io::{Disk, IO_BYTES_MAX};
 use base::{Site, buggify};
 
 use super::state::{BufferState, WriteBuffer};
+use super::write_guard::WriteGuard;
 use crate::shard::context::table::state::Partitions;
 
 /// A partition with this many unwritten bytes is written immediately, since waiting cannot make the transfer larger.
@@ -17,7 +18,7 @@ impl<D: Disk> WriteBuffer<D> {
     /// Schedules a partition's journaled batches to be written to segments, where the next retention pass can see them.
     /// Otherwise a partition with too little traffic to trigger a write would keep its records forever.
     pub(in crate::shard) fn schedule_segment_write(&self, table: &mut Partitions<D>, slot: u32) {
-        if table.partition(slot).is_some_and(|p| p.tail.unwritten_bytes() > 0) {
+        if table.partition(slot).is_some_and(|p| p.tail().unwritten_bytes() > 0) {
             self.state.borrow_mut().mark_write_due(table, slot);
             self.env.signals.writer_wakeup.notify();
         }
@@ -44,7 +45,12 @@ impl<D: Disk> WriteBuffer<D> {
         self.state.borrow().above_write_behind(disk)
     }
 
-    pub(in crate::shard) fn next_write(&self, table: &mut Partitions<D>, disk: &D) -> Option<u32> {
+    /// Locks the partition that a worker should write next.
+    pub(in crate::shard) fn next_write(
+        &self,
+        table: &mut Partitions<D>,
+        disk: &D,
+    ) -> Option<WriteGuard<'_, D>> {
         let mut state = self.state.borrow_mut();
         loop {
             let (slot, stays_queued) = match state.forced.pop_front().or_else(|| state.write_due.pop_front())
@@ -54,14 +60,14 @@ impl<D: Disk> WriteBuffer<D> {
                 None => return None,
             };
             let Some(partition) = table.partition(slot) else { continue };
-            partition.write_due = false;
-            // A partition taken from the due or forced queue keeps its place in the dirty queue.
-            partition.dirty &= stays_queued;
-            if partition.writing || (partition.tail.unwritten_bytes() == 0 && !partition.flush_failed) {
-                continue;
+            match stays_queued {
+                true => partition.write_queues_mut().leave_due(),
+                false => partition.write_queues_mut().leave_all(),
             }
-            partition.writing = true;
-            return Some(slot);
+            let has_work = partition.tail().unwritten_bytes() > 0 || partition.health().needs_rewrite();
+            if has_work && let Some(guard) = self.try_lock_writes(table, slot) {
+                return Some(guard);
+            }
         }
     }
 
@@ -69,28 +75,24 @@ impl<D: Disk> WriteBuffer<D> {
     pub(in crate::shard) fn should_keep_writing(&self, table: &Partitions<D>, slot: u32) -> bool {
         let state = self.state.borrow();
         let Some(Some(partition)) = table.slots().get(slot as usize) else { return false };
-        partition.tail.unwritten_bytes() >= WRITE_DUE_BYTES
-            || partition.tail.oldest_unwritten().is_some_and(|oldest| oldest <= state.force_below)
+        partition.tail().unwritten_bytes() >= WRITE_DUE_BYTES
+            || partition.tail().oldest_unwritten().is_some_and(|oldest| oldest <= state.force_below)
     }
 
-    /// Releases a partition's write lock, and requeues the partition if it has unwritten data.
-    pub(in crate::shard) fn release_write_lock(&self, table: &mut Partitions<D>, slot: u32) {
+    /// Requeues a partition whose write lock was just released, if it has unwritten data.
+    pub(super) fn requeue_unlocked(&self, table: &mut Partitions<D>, slot: u32) {
         let mut state = self.state.borrow_mut();
         let force_below = state.force_below;
-        let Some(partition) = table.partition(slot) else {
-            table.release_removed_partition(slot);
-            return;
-        };
-        partition.writing = false;
-        if partition.offline {
+        let Some(partition) = table.partition(slot) else { return };
+        if partition.health().is_offline() {
             // The next tick tries again.
             return;
         }
-        let forced = partition.tail.oldest_unwritten().is_some_and(|oldest| oldest <= force_below);
+        let forced = partition.tail().oldest_unwritten().is_some_and(|oldest| oldest <= force_below);
         if forced {
             state.forced.push_back(slot);
         }
-        if table.partition(slot).is_some_and(|p| p.tail.unwritten_bytes() > 0) {
+        if table.partition(slot).is_some_and(|p| p.tail().unwritten_bytes() > 0) {
             state.mark_dirty(table, slot);
         }
     }
@@ -103,29 +105,6 @@ impl<D: Disk> WriteBuffer<D> {
         state.forced.extend(slots);
     }
 
-    /// Waits for a partition's write lock, which excludes the segment workers. Returns false if the partition was
-    /// removed.
-    pub(in crate::shard) async fn lock_partition_writes(&self, slot: u32) -> bool {
-        loop {
-            let wait = self.env.signals.files.wait();
-            {
-                let mut table = self.table.borrow_mut();
-                let Some(partition) = table.partition(slot) else { return false };
-                if !std::mem::replace(&mut partition.writing, true) {
-                    return true;
-                }
-            }
-            wait.await;
-        }
-    }
-
-    /// Releases a partition's write lock and wakes the tasks waiting for it.
-    pub(in crate::shard) fn unlock_partition_writes(&self, slot: u32) {
-        self.release_write_lock(&mut self.table.borrow_mut(), slot);
-        self.env.signals.files.notify();
-        self.env.signals.writer_wakeup.notify();
-    }
-
     /// Makes workers keep writing a partition up to and including frame `sequence`.
     pub(in crate::shard) fn set_force_limit(&self, sequence: u64) {
         self.state.borrow_mut().force_below = sequence;
@@ -135,12 +114,10 @@ impl<D: Disk> WriteBuffer<D> {
 impl BufferState {
     fn mark_dirty<D: Disk>(&mut self, table: &mut Partitions<D>, slot: u32) {
         let Some(partition) = table.partition(slot) else { return };
-        let enough = partition.tail.unwritten_bytes() >= WRITE_DUE_BYTES || buggify(Site::WriteAtOnce);
-        let becomes_due = enough && !partition.write_due;
-        let dirty = !partition.dirty;
-        partition.dirty = true;
-        partition.write_due |= becomes_due;
-        if dirty {
+        let enough = partition.tail().unwritten_bytes() >= WRITE_DUE_BYTES || buggify(Site::WriteAtOnce);
+        let queues = partition.write_queues_mut();
+        let becomes_due = enough && queues.join_due();
+        if queues.join_dirty() {
             self.dirty.push_back(slot);
             assert!(self.dirty.len() <= table.slots().len(), "duplicate entry in the dirty queue");
         }
@@ -151,8 +128,7 @@ impl BufferState {
 
     pub(super) fn mark_write_due<D: Disk>(&mut self, table: &mut Partitions<D>, slot: u32) {
         let Some(partition) = table.partition(slot) else { return };
-        if !partition.write_due {
-            partition.write_due = true;
+        if partition.write_queues_mut().join_due() {
             self.write_due.push_back(slot);
         }
     }

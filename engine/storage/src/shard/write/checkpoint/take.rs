@@ -231,7 +231,7 @@ impl<D: Disk> Checkpointer<D> {
     pub(in crate::shard) async fn force_writes(&self, included: u64) -> DiskResult<bool> {
         {
             let table = self.table.borrow();
-            let oldest = |(slot, p): (usize, &Partition<D>)| (p.tail.oldest_unwritten(), slot as u32);
+            let oldest = |(slot, p): (usize, &Partition<D>)| (p.tail().oldest_unwritten(), slot as u32);
             let mut lagging: Vec<_> = table.unwritten_partitions(0, included).map(oldest).collect();
             // Write in frame order. A frame's memory is freed only when all its partitions are written, so any other
             // order would free almost nothing until the end and stall appends.
@@ -249,14 +249,17 @@ impl<D: Disk> Checkpointer<D> {
                 let Some((slot, _)) = pending.next() else { return Ok(true) };
                 next = slot;
                 if self.writer.has_lost_writes()
-                    && let Some(dropped) = table.iter().find(|p| p.writes_lost)
+                    && let Some(dropped) = table.iter().find(|p| p.health().has_lost_writes())
                 {
                     return Err(DiskError::found(DiskOp::Flush, dropped.segment_file(SegmentFile::Log)));
                 }
                 // During shutdown, offline partitions will not be written. Nor will data affected by a failed flush,
                 // once the segment workers have exited.
                 let closing = self.health.is_closing();
-                let is_unwritable = |p: &Partition<D>| p.offline || closing && p.flush_failed && !p.writing;
+                let is_unwritable = |p: &Partition<D>| {
+                    p.health().is_offline()
+                        || closing && p.health().needs_rewrite() && !p.locks().is_write_locked()
+                };
                 let should_give_up = || {
                     self.health.is_draining()
                         && table.unwritten_partitions(next, included).all(|(_, p)| is_unwritable(p))
@@ -264,7 +267,8 @@ impl<D: Disk> Checkpointer<D> {
                 if (closing && self.health.is_offline()) || should_give_up() {
                     return Ok(false);
                 }
-                let all_offline = || table.unwritten_partitions(next, included).all(|(_, p)| p.offline);
+                let all_offline =
+                    || table.unwritten_partitions(next, included).all(|(_, p)| p.health().is_offline());
                 reported &= self.journal.files.is_starved();
                 self.writer.error().filter(|_| !reported && self.journal.files.is_starved() && all_offline())
             };
@@ -291,7 +295,7 @@ impl<D: Disk> Checkpointer<D> {
                 return true;
             }
             if let Some(partition) = table.partition(*slot as u32) {
-                partition.checkpointed.record(state.generation + 1, partition.written.active().base);
+                partition.on_checkpoint_captured(state.generation + 1);
                 if *slot > 0 || !planted(Bug::ForgetSnapshotEntry) {
                     add(out, &partition.to_state());
                     state.captured_watermarks.extend(partition.high_watermark_entry());

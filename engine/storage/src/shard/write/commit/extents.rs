@@ -35,7 +35,8 @@ const READ_ATTEMPTS_MAX: u32 = 5;
 impl<D: Disk> Partition<D> {
     /// Whether the partition's last batch was large enough to be an extent in a reused segment file.
     pub(crate) fn benefits_from_reuse(&self, settings: &ShardSettings) -> bool {
-        self.last_batch_bytes as usize >= settings.extent_bytes_min_reused && !self.settings.is_relaxed()
+        self.appends().last_batch_bytes as usize >= settings.extent_bytes_min_reused
+            && !self.settings().is_relaxed()
     }
 
     /// Whether a batch at `place` is written as an extent. If the batch is large enough,
@@ -49,17 +50,19 @@ impl<D: Disk> Partition<D> {
         let position = u64::from(place.position);
         let shape = BlockSplit::of(position, bytes);
         let end = position + (shape.head + shape.middle) as u64;
-        let segment = &self.segment;
+        let segment = self.segment();
         let active = segment.index.base() == place.segment;
         let bytes_min = match active && end <= segment.recycled_bytes {
             true => settings.extent_bytes_min_reused,
             false => settings.extent_bytes_min,
         };
-        if shape.middle == 0 || shape.middle < bytes_min || self.settings.is_relaxed() {
+        if shape.middle == 0 || shape.middle < bytes_min || self.settings().is_relaxed() {
             return false;
         }
-        self.largest_extent_bytes = self.largest_extent_bytes.max(bytes as u32);
-        active && segment.file.strong_count() > 0 && segment.directory_synced && end <= segment.reserved
+        let is_ready =
+            active && segment.file.strong_count() > 0 && segment.directory_synced && end <= segment.reserved;
+        self.expect_extents_of(bytes as u32);
+        is_ready
     }
 }
 
@@ -80,7 +83,7 @@ impl<D: Disk> Committer<D> {
                 slot: extent.slot,
                 file: OnceCell::new(),
                 at: extent.at,
-                in_place: table.partition(extent.slot).is_some_and(|p| end <= p.segment.recycled_bytes),
+                in_place: table.partition(extent.slot).is_some_and(|p| end <= p.segment().recycled_bytes),
                 failed: Cell::new(false),
                 chunks: extent.buffers.into_iter().map(|(b, bytes)| self.env.disk.seal(b, bytes)).collect(),
             }
@@ -138,7 +141,7 @@ impl<D: Disk> Committer<D> {
         // A write error is reported only once, possibly to another frame's flush of the same segment.
         let mut table = self.table.borrow_mut();
         for extent in extents.iter().filter(|e| !e.failed.get()) {
-            let suspect = table.partition(extent.slot).filter(|p| p.flush_failed);
+            let suspect = table.partition(extent.slot).filter(|p| p.health().needs_rewrite());
             if let Some(name) = suspect.map(|p| p.segment_file(SegmentFile::Log)) {
                 extent.failed.set(true);
                 result = Err(DiskError::found(DiskOp::Flush, name));

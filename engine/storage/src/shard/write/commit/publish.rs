@@ -19,15 +19,14 @@ impl<D: Disk> Committer<D> {
         let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();
         for entry in flight.entries.iter().filter(|entry| entry.bytes > 0) {
-            let Some(partition) = table.partition(entry.slot).filter(|p| p.role != Role::SoleReplica) else {
+            let Some(partition) = table.partition(entry.slot).filter(|p| p.role() != Role::SoleReplica)
+            else {
                 continue;
             };
             let slices = batch_slices(entry, &flight.chunks, &flight.extents);
             let FrameEntry { base_offset, last_offset, bytes, .. } = *entry;
-            partition
-                .in_flight
-                .push(partition.offsets.durable(), InFlightBatch { base_offset, last_offset, bytes, slices });
-            if partition.role == Role::Leader && state.replicable.last() != Some(&entry.slot) {
+            partition.on_in_flight(InFlightBatch { base_offset, last_offset, bytes, slices });
+            if partition.role() == Role::Leader && state.replicable.last() != Some(&entry.slot) {
                 state.replicable.push(entry.slot);
             }
         }
@@ -48,7 +47,7 @@ impl<D: Disk> Committer<D> {
         let mut state = self.state.borrow_mut();
         let mut table = self.table.borrow_mut();
         let mut slots = std::mem::take(&mut state.replicable);
-        let keys = slots.drain(..).filter_map(|slot| Some(table.partition(slot)?.key)).collect();
+        let keys = slots.drain(..).filter_map(|slot| Some(table.partition(slot)?.key())).collect();
         state.replicable = slots;
         keys
     }

@@ -80,7 +80,7 @@ impl<D: Disk> Journal<D> {
         let Some(partition) = table.partition(entry.slot) else { return false };
         assert!(entry.bytes > 0 || flight.lane == Lane::Durable, "only the durable lane may delete records");
         if entry.bytes == 0 {
-            partition.offsets.raise_log_start(entry.base_offset);
+            partition.raise_log_start(entry.base_offset);
             return false;
         }
         let (layout, frame) = match entry.stored {

@@ -51,8 +51,7 @@ impl<D: Disk> Journal<D> {
                 apply(&mut self.table.borrow_mut());
                 // Batches of the new generation must not enter the relaxed lane before this entry is durable.
                 if let Some(partition) = self.table.borrow_mut().partition(slot) {
-                    (partition.lane, partition.log_end_frame) =
-                        (Lane::Durable, ticket.sequence(Lane::Durable));
+                    partition.journal_mut().on_state_entry(ticket.sequence(Lane::Durable));
                 }
                 self.env.signals.commit_wakeup.notify();
                 return Ok(ticket);
@@ -126,13 +125,13 @@ impl<D: Disk> Journal<D> {
         if !self.frame(Lane::Durable).fits(0, FRAME_BYTES_TARGET) || partition.is_quiesced() {
             return Some(Err(()));
         }
-        let end = partition.head.end_place();
+        let end = partition.head().end_place();
         let place = BatchPlacement {
-            key: partition.key,
-            generation: partition.generation,
-            leader_epoch: partition.leader_epoch,
-            base_offset: log_start.max(partition.offsets.log_start()),
-            last_offset: log_start.max(partition.offsets.log_start()),
+            key: partition.key(),
+            generation: partition.generation(),
+            leader_epoch: partition.leader_epoch(),
+            base_offset: log_start.max(partition.offsets().log_start()),
+            last_offset: log_start.max(partition.offsets().log_start()),
             segment: end.segment,
             position: u64::from(end.position),
             appended_at: now,

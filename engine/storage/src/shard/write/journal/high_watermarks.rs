@@ -88,12 +88,12 @@ impl<D: Disk> HighWatermarkWriter<D> {
         let count = slots.len().min(HIGH_WATERMARKS_PER_FRAME);
         for slot in slots.drain(..count) {
             let Some(partition) = table.partition(slot) else { continue };
-            partition.hw_dirty = false;
-            let watermark = partition.hw_to_persist();
-            if std::mem::replace(&mut partition.journaled_hw, watermark) != watermark
-                && let Some(watermark) = partition.high_watermark_entry()
-            {
-                let lane = if partition.settings.is_relaxed() { partition.lane } else { Lane::Durable };
+            if let Some(watermark) = partition.take_high_watermark_to_journal() {
+                let lane = if partition.settings().is_relaxed() {
+                    partition.journal().lane()
+                } else {
+                    Lane::Durable
+                };
                 pending.lists[lane].push(watermark);
             }
         }

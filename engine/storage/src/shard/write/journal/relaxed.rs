@@ -73,28 +73,31 @@ impl<D: Disk> RelaxedFlusher<D> {
         header: &BatchHeader,
         now: Instant,
     ) -> Option<Lane> {
-        let lane = if !partition.settings.is_relaxed() {
+        let lane = if !partition.settings().is_relaxed() {
             Lane::Durable
         } else if header.attributes().is_transactional() && !planted(Bug::RelaxTransactions) {
-            partition.durable_until = now.after(self.env.settings().durable_after_transaction);
+            partition
+                .journal_mut()
+                .keep_durable_until(now.after(self.env.settings().durable_after_transaction));
             Lane::Durable
-        } else if now < partition.durable_until {
+        } else if partition.journal().is_kept_durable(now) {
             Lane::Durable
         } else {
             Lane::Relaxed
         };
-        if lane == partition.lane {
+        if lane == partition.journal().lane() {
             return Some(lane);
         }
-        let last = partition.log_end_frame;
-        let is_flushed =
-            partition.lane == Lane::Durable || planted(Bug::ChangeLaneUnflushed) || self.ensure_flushed(last);
-        if !is_flushed || self.progress[partition.lane].acknowledged() < last {
+        let last = partition.journal().log_end_frame();
+        let is_flushed = partition.journal().lane() == Lane::Durable
+            || planted(Bug::ChangeLaneUnflushed)
+            || self.ensure_flushed(last);
+        if !is_flushed || self.progress[partition.journal().lane()].acknowledged() < last {
             self.lane_change_waits.set(true);
             return None;
         }
         self.env.stats().lane_changes += u64::from(last > 0);
-        (partition.lane, partition.log_end_frame) = (lane, 0);
+        partition.journal_mut().switch_to(lane);
         Some(lane)
     }
 
@@ -127,7 +130,7 @@ impl<D: Disk> RelaxedFlusher<D> {
     pub(in crate::shard) fn flush_relaxed_if_due(&self, now: Now) {
         let Some(since) = self.unflushed.borrow().since() else { return };
         let table = self.table.borrow();
-        let limit = table.iter().filter(|p| p.settings.is_relaxed()).map(|p| p.settings.flush_ms).min();
+        let limit = table.iter().filter(|p| p.settings().is_relaxed()).map(|p| p.settings().flush_ms).min();
         let age = now.mono.since(since).as_millis() as u64;
         if limit.is_some_and(|limit| age >= limit) || buggify(Site::FlushRelaxed) {
             self.request_flush_to(self.progress[Lane::Relaxed].acknowledged());

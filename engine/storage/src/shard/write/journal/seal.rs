@@ -133,13 +133,11 @@ impl<D: Disk> Journal<D> {
     ) {
         let sequence = self.progress[lane].sequence();
         for slot in slots.drain(..) {
-            let Some(partition) =
-                table.partition(slot).filter(|p| p.lane == lane && p.log_end_frame < sequence)
-            else {
+            let Some(partition) = table.partition(slot) else { continue };
+            if !partition.journal_mut().claim_log_end(lane, sequence) {
                 continue;
-            };
-            partition.log_end_frame = sequence;
-            ends.push(LogEnd::new(partition.key, partition.generation, partition.log_end()));
+            }
+            ends.push(LogEnd::new(partition.key(), partition.generation(), partition.log_end()));
         }
     }
 

@@ -23,7 +23,7 @@ use crate::shard::read::verifier::quarantine::RangeVerification;
 impl<D: Disk> SegmentWriter<D> {
     /// Rewrites the data that failed flushes may have dropped. The caller must be the partition's only segment writer.
     pub(super) async fn rewrite_after_failed_flush(&self, slot: u32) -> DiskResult<()> {
-        if !self.table.borrow_mut().partition(slot).is_some_and(|p| p.flush_failed) {
+        if !self.table.borrow_mut().partition(slot).is_some_and(|p| p.health().needs_rewrite()) {
             return Ok(());
         }
         let Some(file) = self.open_active(slot).await? else { return Ok(()) };
@@ -31,15 +31,21 @@ impl<D: Disk> SegmentWriter<D> {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             let log = partition.file_key(SegmentFile::Log);
-            let segment = &partition.segment;
-            (log, segment.flushed, segment.aligned, partition.flush_failures, partition.writes_lost)
+            let segment = partition.segment();
+            (
+                log,
+                segment.flushed,
+                segment.aligned,
+                partition.health().flush_failures(),
+                partition.health().has_lost_writes(),
+            )
         };
         let lost = || DiskError::found(DiskOp::Read, log.name());
         if at < end && (dropped || !self.verify_unflushed_batches(slot, at).await?) {
             return Err(lost());
         }
         let written =
-            self.table.borrow_mut().partition(slot).map(|p| p.deferred.written_parts(log.base, at..end));
+            self.table.borrow_mut().partition(slot).map(|p| p.deferred().written_parts(log.base, at..end));
         for part in written.unwrap_or_default() {
             for at in part.clone().step_by(IO_BYTES_MAX) {
                 let bytes = (part.end - at).min(IO_BYTES_MAX as u64) as usize;
@@ -51,12 +57,8 @@ impl<D: Disk> SegmentWriter<D> {
             }
         }
         let mut table = self.table.borrow_mut();
-        if let Some(partition) = table.partition(slot) {
-            // Another flush failed meanwhile and may have dropped the data just written.
-            if partition.flush_failures != flush_failures {
-                return Err(lost());
-            }
-            partition.flush_failed = false;
+        if table.partition(slot).is_some_and(|p| !p.health_mut().complete_rewrite(flush_failures)) {
+            return Err(lost());
         }
         self.files.mark_unflushed(log, &file);
         Ok(())
@@ -68,7 +70,7 @@ impl<D: Disk> SegmentWriter<D> {
         let (key, base, name) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(true) };
-            let (key, base) = (partition.key, partition.segment.index.base());
+            let (key, base) = (partition.key(), partition.segment().index.base());
             let name = partition.segment_file(SegmentFile::Log);
             // Cached data does not show what is on disk.
             self.segment_reader.invalidate_read_caches(key);
@@ -90,7 +92,7 @@ impl<D: Disk> SegmentWriter<D> {
             let known = {
                 let table = self.table.borrow();
                 let Some(partition) = table.by_key(key) else { return Ok(true) };
-                partition.corrupt_ranges.at(base, corrupt_at).copied()
+                partition.corrupt_ranges().at(base, corrupt_at).copied()
             };
             let unrelated = match known {
                 None if corrupt_at < flushed => {
@@ -118,7 +120,7 @@ impl<D: Disk> SegmentWriter<D> {
             let mut state = self.state.borrow_mut();
             let mut table = self.table.borrow_mut();
             if let Some(partition) = table.partition(slot) {
-                partition.writes_lost = true;
+                partition.health_mut().on_writes_lost();
                 state.any_dropped = true;
             }
             tracing::error!(

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use super::state::SegmentWriter;
 use crate::log::names::{self, SegmentFile};
 use crate::partition::segment_file::{FileKey, SegmentHandle};
+use crate::shard::write::buffer::write_guard::WriteGuard;
 
 /// Metadata files per partition: the producer snapshot, `leader-epoch-checkpoint` and `partition.metadata`.
 const METADATA_FILES: usize = 3;
@@ -16,18 +17,16 @@ pub(crate) const CLOSE_CONCURRENCY: usize = 8;
 
 impl<D: Disk> SegmentWriter<D> {
     pub(in crate::shard) async fn finish_partition(&self, slot: u32) -> DiskResult<()> {
-        if !self.buffer.lock_partition_writes(slot).await {
-            return Ok(());
-        }
+        let Some(guard) = self.buffer.lock_partition_writes(slot).await else { return Ok(()) };
         let finished = self.seal_active_files(slot).await;
-        self.buffer.unlock_partition_writes(slot);
+        guard.unlock();
         finished
     }
 
     /// Writes the remaining bytes of the active segment and its indexes, and truncates the files to their exact
     /// lengths. The files are marked unflushed, so a checkpoint flushes them before recording the segment as sealed.
     pub(in crate::shard) async fn seal_active_files(&self, slot: u32) -> DiskResult<()> {
-        if self.table.borrow_mut().partition(slot).is_none_or(|p| p.segment.size() == 0) {
+        if self.table.borrow_mut().partition(slot).is_none_or(|p| p.segment().size() == 0) {
             return Ok(());
         }
         self.rewrite_after_failed_flush(slot).await?;
@@ -35,9 +34,9 @@ impl<D: Disk> SegmentWriter<D> {
         let (log, at, open, size, ends) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
-            partition.segment.index.finish();
+            partition.finish_indexes();
             let log = partition.file_key(SegmentFile::Log);
-            let segment = &partition.segment;
+            let segment = partition.segment();
             (log, segment.aligned, segment.open.clone(), segment.size(), partition.index_remainders())
         };
         self.write_tail_and_truncate(log, &file, at, &open).await?;
@@ -48,9 +47,8 @@ impl<D: Disk> SegmentWriter<D> {
         let mut table = self.table.borrow_mut();
         self.files.require_full_sync();
         if let Some(partition) = table.partition(slot) {
-            let segment = &mut partition.segment;
-            (segment.allocated, segment.reserved, segment.sealed) = (size, 0, true);
-            segment.recycled_bytes = 0;
+            partition.on_segment_trimmed(size);
+            partition.on_segment_sealed();
         }
         Ok(())
     }
@@ -73,14 +71,13 @@ impl<D: Disk> SegmentWriter<D> {
         let mut group_size = (self.env.disk.files_max() / (2 * METADATA_FILES)).max(1);
         while !slots.is_empty() {
             let (group, rest) = slots.split_at(group_size.min(slots.len()));
-            let mut locked = Vec::with_capacity(group.len());
+            let mut guards = Vec::with_capacity(group.len());
             for &slot in group {
-                if self.buffer.lock_partition_writes(slot).await {
-                    locked.push(slot);
-                }
+                guards.extend(self.buffer.lock_partition_writes(slot).await);
             }
+            let locked: Vec<u32> = guards.iter().map(WriteGuard::slot).collect();
             let replaced = self.replace_metadata_files(&locked).await;
-            locked.into_iter().for_each(|slot| self.buffer.unlock_partition_writes(slot));
+            guards.into_iter().for_each(WriteGuard::unlock);
             match replaced {
                 // The process has fewer file descriptors available than its budget assumes.
                 Err(error) if error.fault == DiskFault::NoDescriptor && group_size > 1 => {
@@ -132,23 +129,23 @@ impl<D: Disk> SegmentWriter<D> {
         let (dir, contents) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(written) };
-            let end = partition.written.end();
-            let producers = partition.producers.snapshot_below(end);
+            let end = partition.written().end();
+            let producers = partition.producers().snapshot_below(end);
             let contents = [
                 (!producers.is_empty())
                     .then(|| (SegmentFile::Snapshot.name(end), "tmp-snapshot", producers.encode_snapshot())),
                 Some((
                     names::LEADER_EPOCH_CHECKPOINT.to_owned(),
                     "tmp-leader-epoch-checkpoint",
-                    partition.epochs.encode().into_bytes(),
+                    partition.epochs().encode().into_bytes(),
                 )),
                 Some((
                     names::PARTITION_METADATA.to_owned(),
                     "tmp-partition.metadata",
-                    names::encode_partition_metadata(partition.key.topic).into_bytes(),
+                    names::encode_partition_metadata(partition.key().topic).into_bytes(),
                 )),
             ];
-            (FileName::partition_dir(partition.key), contents)
+            (FileName::partition_dir(partition.key()), contents)
         };
         let disk = &self.env.disk;
         for (name, temporary, bytes) in contents.into_iter().flatten() {

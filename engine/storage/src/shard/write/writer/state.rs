@@ -85,12 +85,12 @@ impl<D: Disk> SegmentWriter<D> {
             return;
         }
         for slot in 0..table.slots().len() as u32 {
-            let Some(partition) = table.partition(slot).filter(|p| p.offline) else { continue };
-            if partition.tail.unwritten_bytes() > 0 || partition.flush_failed {
+            let Some(partition) = table.partition(slot).filter(|p| p.health().is_offline()) else { continue };
+            if partition.tail().unwritten_bytes() > 0 || partition.health().needs_rewrite() {
                 state.any_offline = true;
                 self.buffer.mark_write_due(&mut table, slot);
             } else {
-                partition.offline = false;
+                partition.health_mut().go_online();
             }
         }
     }
@@ -108,9 +108,9 @@ impl<D: Disk> SegmentWriter<D> {
     /// Asserts the invariants that this component maintains for a partition.
     pub(in crate::shard) fn check_partition(&self, partition: &Partition<D>) {
         assert!(
-            self.state.borrow().any_dropped || !partition.writes_lost,
+            self.state.borrow().any_dropped || !partition.health().has_lost_writes(),
             "{} lost data in a failed flush, but the shard-wide flag is not set",
-            partition.key
+            partition.key()
         );
     }
 }

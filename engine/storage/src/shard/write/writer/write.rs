@@ -4,8 +4,6 @@
 //! the remainder stays in memory as the partition's open block. A block that a checkpoint depends on is therefore never
 //! rewritten: the checkpoint stores the open block, and the journal stores all later data.
 
-use std::rc::Rc;
-
 use base::io::{BLOCK, Disk, DiskError, DiskOp, DiskResult, FileName, IO_BYTES_MAX};
 use base::{Bug, Offset, Site, buggify, planted};
 use futures_util::future::join_all;
@@ -13,11 +11,11 @@ use smallvec::SmallVec;
 
 use super::state::SegmentWriter;
 use crate::log::names::SegmentFile;
-use crate::log::segments::BatchLocation;
 use crate::partition::next_write::{GatheredWrite, SegmentFailure, SegmentWriteStep};
 use crate::partition::segment_file::{FileKey, SegmentHandle};
 use crate::shard::disk::space::admission::SpaceLevel;
 use crate::shard::disk::transfer::write_chunks;
+use crate::shard::write::buffer::write_guard::WriteGuard;
 
 /// The usual number of partitions written concurrently. Segment writes compete with the journal for the device: 8
 /// workers double the tail latency of acknowledgements, while fewer than 3 cannot keep up with small segments.
@@ -36,19 +34,19 @@ impl<D: Disk> SegmentWriter<D> {
         let mut gathered = GatheredWrite::new();
         loop {
             let wait = self.env.signals.writer_wakeup.wait();
-            let slot = {
+            let guard = {
                 let mut table = self.table.borrow_mut();
                 let is_idle = is_extra && !self.buffer.above_write_behind(&self.env.disk);
                 if is_idle { None } else { self.buffer.next_write(&mut table, &self.env.disk) }
             };
-            let Some(slot) = slot else {
+            let Some(guard) = guard else {
                 if self.health.is_closing() {
                     return;
                 }
                 wait.await;
                 continue;
             };
-            self.write_slot(slot, &mut gathered).await;
+            self.write_slot(guard, &mut gathered).await;
         }
     }
 
@@ -61,9 +59,9 @@ impl<D: Disk> SegmentWriter<D> {
         join_all((0..WORKERS_WHEN_LAGGING).map(|_| async {
             let mut gathered = GatheredWrite::new();
             loop {
-                let slot = self.buffer.next_write(&mut self.table.borrow_mut(), &self.env.disk);
-                let Some(slot) = slot else { return };
-                self.write_slot(slot, &mut gathered).await;
+                let guard = self.buffer.next_write(&mut self.table.borrow_mut(), &self.env.disk);
+                let Some(guard) = guard else { return };
+                self.write_slot(guard, &mut gathered).await;
             }
         }))
         .await;
@@ -72,7 +70,7 @@ impl<D: Disk> SegmentWriter<D> {
         self.buffer.set_force_limit(0);
         while self.buffer.evict(&mut table, usize::MAX / 2, &self.env.disk) {}
         for partition in table.iter_mut() {
-            partition.tail.evict(u64::MAX);
+            partition.evict_tail(u64::MAX);
         }
         match state.error.take() {
             Some(error) => Err(error),
@@ -80,7 +78,8 @@ impl<D: Disk> SegmentWriter<D> {
         }
     }
 
-    async fn write_slot(&self, slot: u32, gathered: &mut GatheredWrite<D::Chunk>) {
+    async fn write_slot(&self, guard: WriteGuard<'_, D>, gathered: &mut GatheredWrite<D::Chunk>) {
+        let slot = guard.slot();
         let written = self.write_partition(slot, gathered).await;
         if let Err(error) = &written {
             self.space.record_if_out_of_space(error);
@@ -88,11 +87,11 @@ impl<D: Disk> SegmentWriter<D> {
         }
         let mut table = self.table.borrow_mut();
         if let Some(partition) = table.partition(slot).filter(|_| written.is_ok())
-            && std::mem::take(&mut partition.offline)
+            && partition.health_mut().go_online()
         {
-            tracing::warn!(topic = %self.env.topic_name(partition.key), partition = %partition.key, "segment write succeeded; the partition accepts appends again");
+            tracing::warn!(topic = %self.env.topic_name(partition.key()), partition = %partition.key(), "segment write succeeded; the partition accepts appends again");
         }
-        self.buffer.release_write_lock(&mut table, slot);
+        guard.unlock_without_waking(&mut table);
         self.buffer.evict_if_pool_low(&mut table, &self.env.disk);
         drop(table);
         self.env.signals.capacity_freed.notify();
@@ -110,12 +109,12 @@ impl<D: Disk> SegmentWriter<D> {
         state.any_offline = true;
         table.note_unhealthy();
         let Some(partition) = table.partition(slot) else { return };
-        if !partition.offline && !self.health.has_lost_directory() {
-            tracing::error!(topic = %self.env.topic_name(partition.key), partition = %partition.key, %error, "segment I/O failed; the partition rejects appends until a retry succeeds");
+        if !partition.health().is_offline() && !self.health.has_lost_directory() {
+            tracing::error!(topic = %self.env.topic_name(partition.key()), partition = %partition.key(), %error, "segment I/O failed; the partition rejects appends until a retry succeeds");
         }
-        partition.offline = true;
+        partition.health_mut().go_offline();
         if failure == SegmentFailure::Flush {
-            partition.on_flush_failed();
+            partition.health_mut().on_flush_failed();
         }
     }
 
@@ -177,7 +176,7 @@ impl<D: Disk> SegmentWriter<D> {
 
     /// Whether the partition needs allocated blocks even while its copies are deferred.
     fn uses_extents(&self, slot: u32) -> bool {
-        self.table.borrow_mut().partition(slot).is_some_and(|p| p.largest_extent_bytes > 0)
+        self.table.borrow_mut().partition(slot).is_some_and(|p| p.appends().largest_extent_bytes > 0)
     }
 
     /// Grows a segment file ahead of a write of `appended` bytes, without using reserved disk space. Running out of
@@ -192,10 +191,10 @@ impl<D: Disk> SegmentWriter<D> {
             let Some(partition) = table.partition(slot) else { return Ok(()) };
             let Some(bytes) = partition.segment_growth(appended) else { return Ok(()) };
             // Deferred ranges must stay holes, or their bytes would take space twice.
-            let from = partition.segment.aligned;
-            let additional = bytes.saturating_sub(partition.segment.reserved.max(from));
+            let from = partition.segment().aligned;
+            let additional = bytes.saturating_sub(partition.segment().reserved.max(from));
             if !self.space.has_space_for(additional) || buggify(Site::NothingAhead) {
-                partition.segment.allocated = partition.segment.reserved;
+                partition.cancel_preallocation();
                 return Ok(());
             }
             self.space.record_admitted(additional);
@@ -208,10 +207,9 @@ impl<D: Disk> SegmentWriter<D> {
             return allocated;
         }
         if let Some(partition) = self.table.borrow_mut().partition(slot) {
-            let segment = &mut partition.segment;
             match allocated {
-                Ok(()) => segment.reserved = bytes,
-                Err(_) => segment.allocated = segment.reserved,
+                Ok(()) => partition.on_preallocated(bytes),
+                Err(_) => partition.cancel_preallocation(),
             }
         }
         Ok(())
@@ -222,7 +220,7 @@ impl<D: Disk> SegmentWriter<D> {
         let (key, opened, written) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(None) };
-            let segment = &partition.segment;
+            let segment = partition.segment();
             if let Some(file) = segment.file.upgrade() {
                 return Ok(Some(file));
             }
@@ -247,14 +245,7 @@ impl<D: Disk> SegmentWriter<D> {
         if let Some(partition) = table.partition(slot)
             && partition.file_key(SegmentFile::Log) == key
         {
-            let segment = &mut partition.segment;
-            segment.file = Rc::downgrade(&file);
-            if !segment.opened {
-                segment.opened = true;
-                segment.allocated = bytes;
-                segment.reserved = bytes;
-                segment.recycled_bytes = in_place / BLOCK as u64 * BLOCK as u64;
-            }
+            partition.on_segment_opened(&file, bytes, in_place);
         }
         Ok(Some(file))
     }
@@ -264,7 +255,7 @@ impl<D: Disk> SegmentWriter<D> {
         self.env.disk.make_dir(dir).await?;
         self.env.disk.sync_dir(dir).await?;
         if let Some(partition) = self.table.borrow_mut().partition(slot) {
-            partition.segment.directory_synced = true;
+            partition.on_directory_synced();
         }
         Ok(())
     }
@@ -356,11 +347,7 @@ impl<D: Disk> SegmentWriter<D> {
         let next = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
-            let next = partition.tail.unwritten().next().expect("a batch follows every roll").segment;
-            // Roll the segment list and the writer together, since a checkpoint may run before the next write.
-            partition.written.roll(self.clock.now());
-            assert!(partition.written.end_place() == BatchLocation { segment: next, position: 0 });
-            partition.roll_segment(next);
+            let next = partition.roll_to_next_batch(self.clock.now());
             self.env.stats().segments_rolled += 1;
             next
         };
@@ -372,7 +359,7 @@ impl<D: Disk> SegmentWriter<D> {
         let (dir, snapshot) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
-            (FileName::partition_dir(partition.key), partition.producers.snapshot_below(offset))
+            (FileName::partition_dir(partition.key()), partition.producers().snapshot_below(offset))
         };
         if snapshot.is_empty() {
             return Ok(());
@@ -388,7 +375,7 @@ impl<D: Disk> SegmentWriter<D> {
     /// A failed flush may lose data even if a second flush succeeds, so a retry rewrites that data first. The error may
     /// be reported to a checkpoint's flush instead, so this also waits for any such flush of the segment.
     pub(in crate::shard) async fn finish_segment(&self, slot: u32) -> DiskResult<()> {
-        if self.table.borrow_mut().partition(slot).is_none_or(|p| p.segment.size() == 0) {
+        if self.table.borrow_mut().partition(slot).is_none_or(|p| p.segment().size() == 0) {
             return Ok(());
         }
         self.rewrite_after_failed_flush(slot).await?;
@@ -397,10 +384,10 @@ impl<D: Disk> SegmentWriter<D> {
         let (log, at, open, size, flush_failures) = {
             let mut table = self.table.borrow_mut();
             let Some(partition) = table.partition(slot) else { return Ok(()) };
-            partition.segment.index.finish();
-            let segment = &partition.segment;
+            partition.finish_indexes();
+            let segment = partition.segment();
             let log = partition.file_key(SegmentFile::Log);
-            (log, segment.aligned, segment.open.clone(), segment.size(), partition.flush_failures)
+            (log, segment.aligned, segment.open.clone(), segment.size(), partition.health().flush_failures())
         };
         let disk = &self.env.disk;
         if !open.is_empty() {
@@ -412,14 +399,13 @@ impl<D: Disk> SegmentWriter<D> {
         self.files.until_no_checkpoint_flushes(log).await;
         let ends = {
             let mut table = self.table.borrow_mut();
-            if table.partition(slot).is_some_and(|p| p.flush_failures != flush_failures) {
+            if table.partition(slot).is_some_and(|p| p.health().flush_failures() != flush_failures) {
                 return Err(DiskError::found(DiskOp::Flush, log.name()));
             }
             self.files.mark_flushed(log);
             let Some(partition) = table.partition(slot) else { return Ok(()) };
-            (partition.segment.allocated, partition.segment.reserved) = (size, 0);
-            partition.segment.recycled_bytes = 0;
-            partition.segment.flushed = partition.segment.aligned;
+            partition.on_segment_trimmed(size);
+            partition.on_segment_flushed();
             partition.index_remainders()
         };
         for (key, at, bytes) in ends {
@@ -430,7 +416,7 @@ impl<D: Disk> SegmentWriter<D> {
             self.files.mark_flushed(key);
         }
         if let Some(partition) = self.table.borrow_mut().partition(slot) {
-            partition.segment.sealed = true;
+            partition.on_segment_sealed();
         }
         Ok(())
     }

@@ -1,0 +1,111 @@
+//! How a batch changes a partition: it is planned, appended, offered to followers, made durable and evicted.
+
+use base::io::Disk;
+use base::record::{BatchHeader, EndMarker};
+use base::{Bug, Now, planted};
+
+use super::assignment::Role;
+use super::hosted::Partition;
+use super::in_flight::InFlightBatch;
+use super::tail::TailBatch;
+use crate::journal::BatchPlacement;
+use crate::log::segments::{AppendPlan, BatchLocation, BatchPlacementError, RollLimits};
+
+/// A batch that was added to the open journal frame.
+pub(crate) struct JournaledBatch<'a> {
+    /// The header, which already has its offset and leader epoch.
+    pub(crate) header: &'a BatchHeader,
+    /// Set if the batch is a transaction marker.
+    pub(crate) marker: Option<EndMarker>,
+    pub(crate) place: &'a BatchPlacement,
+    pub(crate) bytes: usize,
+    /// The sequence number of the frame.
+    pub(crate) sequence: u64,
+    /// The result of [`Partition::needs_flush`] for this batch.
+    pub(crate) needs_flush: bool,
+}
+
+impl<D: Disk> Partition<D> {
+    pub(crate) fn roll_limits(&self) -> RollLimits {
+        RollLimits {
+            segment_bytes: self.settings.segment_bytes,
+            segment_ms: self.settings.roll_ms(),
+            jitter_ms: self.settings.segment_jitter_ms,
+            index_bytes: self.settings.segment_index_bytes,
+            index_interval_bytes: self.settings.index_interval_bytes,
+        }
+    }
+
+    /// Chooses the segment and position for a batch, without changing any state.
+    pub(crate) fn plan(
+        &self,
+        bytes: usize,
+        header: &BatchHeader,
+        now: Now,
+    ) -> Result<AppendPlan, BatchPlacementError> {
+        self.head.plan(header, bytes, now, &self.roll_limits())
+    }
+
+    /// Whether appending `records` more records requires a flush before the acknowledgement.
+    pub(crate) fn needs_flush(&self, records: u64) -> bool {
+        self.journal.needs_flush(records, self.settings.flush_messages)
+    }
+
+    /// Asks the segment writer to prepare segments for extents of `bytes` bytes.
+    pub(crate) fn expect_extents_of(&mut self, bytes: u32) {
+        self.appends.largest_extent_bytes = self.appends.largest_extent_bytes.max(bytes);
+    }
+
+    /// Records that a batch was rejected, so that the producer's later batches cannot overtake its retry.
+    pub(crate) fn on_rejected(&mut self, header: &BatchHeader) {
+        self.producers.refuse(header);
+    }
+
+    /// Updates the log state for a batch that was added to the open journal frame.
+    pub(crate) fn on_appended(&mut self, batch: JournaledBatch<'_>, now: Now) {
+        let JournaledBatch { header, marker, place, bytes, sequence, needs_flush } = batch;
+        let interval = self.settings.index_interval_bytes;
+        let at = BatchLocation { segment: place.segment, position: place.position as u32 };
+        let applied = self.head.apply(header, at, now, interval);
+        assert!(applied.is_ok(), "{}: {applied:?}", self.key);
+        self.offsets.append_to(self.head.end());
+        if self.role != Role::Follower || !planted(Bug::FollowWithoutProducers) {
+            self.producers.apply_with(header, marker);
+        }
+        self.epochs.assign(place.leader_epoch, place.base_offset);
+        if header.is_compacted() {
+            self.tombstones.note_removed(header.next_offset());
+        }
+        let records = u64::from(header.record_count().unsigned_abs());
+        self.journal.on_appended(sequence, records, needs_flush);
+        self.appends.last_batch_bytes = bytes as u32;
+        self.count_appended(bytes as u64, records);
+    }
+
+    /// Adds to the totals that the metrics report. [`Self::on_appended`] does this for its batch.
+    pub(crate) fn count_appended(&mut self, bytes: u64, records: u64) {
+        self.appends.totals.0 += bytes;
+        self.appends.totals.1 += records;
+    }
+
+    /// Offers a batch to followers while its journal write is in flight.
+    pub(crate) fn on_in_flight(&mut self, batch: InFlightBatch<D::Chunk>) {
+        self.in_flight.push(self.offsets.durable(), batch);
+    }
+
+    /// Moves a batch that became durable into the tail. With a single replica, this also advances the high watermark.
+    pub(crate) fn on_durable(&mut self, batch: TailBatch<D::Chunk>) {
+        assert!(batch.base_offset == self.offsets.durable(), "{}: gap before a durable batch", self.key);
+        self.offsets.make_durable_to(batch.last_offset.plus(1));
+        self.in_flight.remove_below(batch.last_offset.plus(1));
+        if self.role == Role::SoleReplica {
+            self.advance_high_watermark(batch.last_offset.plus(1));
+        }
+        self.tail.push(batch);
+    }
+
+    /// Evicts the written batches of commits up to `sequence` from memory. Returns false if an unwritten one remains.
+    pub(crate) fn evict_tail(&mut self, sequence: u64) -> bool {
+        self.tail.evict(sequence)
+    }
+}

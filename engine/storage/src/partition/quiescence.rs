@@ -1,0 +1,148 @@
+//! Whether a partition is quiesced, which precedes a truncation, a segment copy or a move to another core.
+//!
+//! ```text
+//!   Active ──▶ Requested ──▶ Quiesced ──▶ Active
+//!      └────────────────────────▲
+//! ```
+
+use std::cell::{Cell, OnceCell};
+use std::rc::Rc;
+
+use base::Instant;
+
+use super::locks::{MaintenanceLock, WriteLock};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum QuiesceState {
+    /// The partition operates normally.
+    #[default]
+    Active,
+    /// A quiesce is waiting for the task that holds the closed segments. Compaction stops early so that the quiesce can
+    /// proceed.
+    Requested,
+    /// Appends and changes of the log start offset wait until the partition resumes.
+    Quiesced {
+        since: Instant,
+        /// The move to another core was cancelled, so the partition remains on this one.
+        is_move_cancelled: bool,
+    },
+}
+
+/// The progress of quiescing one partition.
+///
+/// The state is shared with the [`AppendPause`] that ends it. It is allocated on first use, because every append reads
+/// it and most partitions are never quiesced.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Quiescence(OnceCell<Rc<Cell<QuiesceState>>>);
+
+impl Quiescence {
+    #[inline]
+    fn state(&self) -> QuiesceState {
+        self.0.get().map_or(QuiesceState::Active, |state| state.get())
+    }
+
+    fn shared(&self) -> &Rc<Cell<QuiesceState>> {
+        self.0.get_or_init(Rc::default)
+    }
+
+    /// When the partition was quiesced, or `None` if it accepts appends.
+    #[inline]
+    pub(crate) fn since(&self) -> Option<Instant> {
+        match self.state() {
+            QuiesceState::Quiesced { since, .. } => Some(since),
+            QuiesceState::Active | QuiesceState::Requested => None,
+        }
+    }
+
+    /// Whether the partition is neither quiesced nor about to be.
+    pub(super) fn is_active(&self) -> bool {
+        self.state() == QuiesceState::Active
+    }
+
+    /// Whether the partition is quiesced, and its move has not been cancelled.
+    pub(crate) fn may_complete_move(&self) -> bool {
+        matches!(self.state(), QuiesceState::Quiesced { is_move_cancelled: false, .. })
+    }
+
+    /// Asks the holder of the maintenance lock to give way. Does nothing if the partition is already quiesced.
+    pub(crate) fn request(&self) {
+        if self.is_active() {
+            self.shared().set(QuiesceState::Requested);
+        }
+    }
+
+    /// Blocks appends until the result is dropped. The caller must have just taken the maintenance lock.
+    pub(crate) fn pause(&self, now: Instant) -> AppendPause {
+        assert!(self.since().is_none(), "the partition is already quiesced");
+        self.shared().set(QuiesceState::Quiesced { since: now, is_move_cancelled: false });
+        AppendPause(Rc::clone(self.shared()))
+    }
+
+    /// Keeps a quiesced partition on this core even if the metadata assigns it to another.
+    pub(crate) fn cancel_move(&self) {
+        if let Some(since) = self.since() {
+            self.shared().set(QuiesceState::Quiesced { since, is_move_cancelled: true });
+        }
+    }
+
+    /// Resumes appends before the [`AppendPause`] is dropped.
+    pub(crate) fn resume(&self) {
+        assert!(self.since().is_some(), "only a quiesced partition can resume, not {:?}", self.state());
+        self.shared().set(QuiesceState::Active);
+    }
+}
+
+/// Keeps a partition quiesced until it is dropped. It must be dropped before the maintenance lock.
+#[must_use]
+pub(crate) struct AppendPause(Rc<Cell<QuiesceState>>);
+
+impl Drop for AppendPause {
+    fn drop(&mut self) {
+        self.0.set(QuiesceState::Active);
+    }
+}
+
+/// Everything that is held on a quiesced partition, in the order of release.
+#[must_use]
+pub(crate) struct QuiesceLocks {
+    pub(crate) pause: AppendPause,
+    pub(crate) write: WriteLock,
+    pub(crate) maintenance: MaintenanceLock,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn appends_wait_only_while_the_pause_is_held() {
+        let quiescence = Quiescence::default();
+        quiescence.request();
+        assert!(!quiescence.is_active() && quiescence.since().is_none());
+        let pause = quiescence.pause(Instant(7));
+        quiescence.request();
+        assert_eq!(quiescence.since(), Some(Instant(7)), "a second request waits its turn");
+        let rebuilt = quiescence.clone();
+        drop(pause);
+        assert!(quiescence.is_active() && rebuilt.is_active());
+    }
+
+    #[test]
+    fn cancelled_move_stays_quiesced_but_cannot_complete() {
+        let quiescence = Quiescence::default();
+        assert!(!quiescence.may_complete_move());
+        let _pause = quiescence.pause(Instant(7));
+        assert!(quiescence.may_complete_move());
+        quiescence.cancel_move();
+        assert!(!quiescence.may_complete_move() && quiescence.since().is_some());
+        quiescence.resume();
+        assert!(quiescence.is_active());
+    }
+
+    #[test]
+    #[should_panic(expected = "already quiesced")]
+    fn partition_cannot_be_quiesced_twice() {
+        let quiescence = Quiescence::default();
+        let _both = (quiescence.pause(Instant(1)), quiescence.pause(Instant(2)));
+    }
+}

@@ -1,0 +1,50 @@
+//! Which of the segment writer's queues contain a partition, so that it is not queued twice.
+
+/// A partition's membership of the segment writer's queues.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct WriteQueueMembership {
+    is_dirty: bool,
+    is_due: bool,
+}
+
+impl WriteQueueMembership {
+    /// Joins the queue of partitions with unwritten batches. Returns whether the caller must add an entry.
+    #[inline]
+    #[must_use]
+    pub(crate) fn join_dirty(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_dirty, true)
+    }
+
+    /// Joins the queue of partitions to write as soon as a worker is free. Returns whether the caller must add an entry.
+    #[inline]
+    #[must_use]
+    pub(crate) fn join_due(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_due, true)
+    }
+
+    /// Records that a worker took the partition from the due or forced queue. It keeps its place in the dirty queue.
+    pub(crate) fn leave_due(&mut self) {
+        self.is_due = false;
+    }
+
+    /// Records that a worker took the partition from the dirty queue, which it does only when no partition is due.
+    pub(crate) fn leave_all(&mut self) {
+        *self = WriteQueueMembership::default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partition_is_in_each_queue_at_most_once() {
+        let mut queues = WriteQueueMembership::default();
+        assert!(queues.join_dirty() && queues.join_due());
+        assert!(!queues.join_dirty() && !queues.join_due());
+        queues.leave_due();
+        assert!(!queues.join_dirty() && queues.join_due());
+        queues.leave_all();
+        assert!(queues.join_dirty() && queues.join_due());
+    }
+}
