@@ -249,6 +249,12 @@ impl<D: Disk> Partition<D> {
             rebuilt.reset_high_watermark();
             rebuilt.advance_high_watermark(high_watermark);
         }
+        assert!(
+            rebuilt.offsets.high_watermark() >= high_watermark.min(rebuilt.log_end()),
+            "{}: the high watermark fell from {high_watermark} to below the new log end: {}",
+            self.key,
+            rebuilt.offsets
+        );
         *self = rebuilt;
     }
 
@@ -313,8 +319,19 @@ impl<D: Disk> Partition<D> {
             self.offsets,
             self.head.end()
         );
-        assert!(self.written.end() <= self.offsets.durable(), "{}: {}", self.key, self.offsets);
-        assert!(u64::from(self.written.active().bytes) >= self.segment.open.len() as u64);
+        // `LogOffsets` asserts the order of its own offsets, including that the written offset is durable.
+        assert!(
+            self.offsets.written() == self.written.end(),
+            "{}: {}, but the written segments end at {}",
+            self.key,
+            self.offsets,
+            self.written.end()
+        );
+        assert!(
+            u64::from(self.written.active().bytes) >= self.segment.open.len() as u64,
+            "{}: the partial last block is larger than the active segment",
+            self.key
+        );
     }
 }
 

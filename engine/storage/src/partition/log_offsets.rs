@@ -70,6 +70,11 @@ impl LogOffsets {
         self.durable
     }
 
+    /// The offset below which records are in segments.
+    pub(super) fn written(&self) -> Offset {
+        self.written
+    }
+
     /// The offset of the next record.
     pub(crate) fn log_end(&self) -> Offset {
         self.log_end
@@ -77,12 +82,14 @@ impl LogOffsets {
 
     /// Advances the log end offset after an append.
     pub(crate) fn append_to(&mut self, end: Offset) {
+        assert!(end >= self.log_end, "an append cannot move the log end back to {end}: {self}");
         self.log_end = end;
         self.check();
     }
 
     /// Marks the records below `end` as durable.
     pub(crate) fn make_durable_to(&mut self, end: Offset) {
+        assert!(end >= self.durable, "the durable offset cannot move back to {end}: {self}");
         self.durable = end;
         self.check();
     }
@@ -112,6 +119,7 @@ impl LogOffsets {
 
     /// Marks the records below `end` as written to segments.
     pub(crate) fn mark_written_to(&mut self, end: Offset) {
+        assert!(end >= self.written, "the written offset cannot move back to {end}: {self}");
         self.written = end;
         self.check();
     }
@@ -139,7 +147,7 @@ impl LogOffsets {
             && high_watermark <= durable
             && durable <= log_end
             && written <= durable;
-        assert!(ordered, "{self}");
+        assert!(ordered, "offsets are out of order; expected {self}");
     }
 }
 
@@ -190,6 +198,15 @@ mod tests {
             offsets.update_last_stable(undecided.map(Offset));
             assert_eq!(offsets.last_stable(), Offset(stable));
         }
+    }
+
+    #[test]
+    #[should_panic(expected = "the durable offset cannot move back to 6")]
+    fn durable_offset_never_decreases() {
+        let mut offsets = LogOffsets::from_stored(Offset(0), Offset(5));
+        offsets.append_to(Offset(9));
+        offsets.make_durable_to(Offset(8));
+        offsets.make_durable_to(Offset(6));
     }
 
     #[test]

@@ -30,6 +30,13 @@ impl<D: Disk> Partition<D> {
 
     /// Records the latest known leader epoch. The caller must have rejected a stale one.
     pub(crate) fn raise_leader_epoch(&mut self, epoch: LeaderEpoch) {
+        assert!(
+            epoch >= self.leader_epoch,
+            "{}: leader epoch {} cannot follow {}",
+            self.key,
+            epoch.0,
+            self.leader_epoch.0
+        );
         self.leader_epoch = epoch;
     }
 
