@@ -286,3 +286,39 @@ fn a_checkpoint_whose_flush_failed_is_durable_before_the_other_one_is_written_ov
         });
     }
 }
+
+/// The segment workers discard a checkpoint's request to rewrite a locked partition, so unlocking must repeat it.
+#[test]
+fn checkpoint_resumes_after_a_flush_fails_during_a_retention_roll() {
+    let world = World::new(1);
+    world.run(|w| async move {
+        let settings = TopicSettings { retention_bytes: Some(0), ..TopicSettings::default() };
+        let (shard, _) = storage::open(&w, POOL, &hosted(1, &settings), journals(2 << 20)).await;
+        w.run_clock(&shard, Duration::from_millis(20));
+        produce(&w, &shard, 0, 1, 10 * KIB).await;
+        // The first pass only has the batch written to its segment, unflushed.
+        shard.retention().apply_retention(w.now()).await;
+        w.sleep(Duration::from_secs(1)).await;
+
+        // The second pass holds the write lock throughout a slow flush.
+        w.faults(|f| f.flushes_late = Duration::from_secs(3));
+        let (rolling, now) = (shard.clone(), w.now());
+        let retention = w.start(async move { rolling.retention().apply_retention(now).await });
+        w.sleep(Duration::from_millis(500)).await;
+
+        w.faults(|f| {
+            (f.flushes_late, f.eio_ppm, f.eio_ops) = (Duration::ZERO, 1_000_000, vec![DiskOp::Flush])
+        });
+        assert!(shard.checkpointer().checkpoint_both().await.is_err(), "the checkpoint's flush must fail");
+        w.faults(|f| f.eio_ppm = 0);
+        let retrying = shard.clone();
+        let retry = w.start(async move { retrying.checkpointer().checkpoint_both().await });
+        w.sleep(Duration::from_millis(500)).await;
+        assert!(!retention.is_ready() && !retry.is_ready(), "the retry must be waiting for retention's lock");
+
+        w.sleep(Duration::from_secs(10)).await;
+        assert!(retry.is_ready(), "the checkpoint is still waiting for the rewrite");
+        assert!(matches!(retry.join().await, Ok(true)));
+        assert_eq!(storage::fills(&shard, key(0)).await, [1], "the failed roll must not delete the batch");
+    });
+}

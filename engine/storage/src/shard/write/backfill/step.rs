@@ -86,11 +86,6 @@ impl<D: Disk> Backfiller<D> {
         let Some(guard) = self.lock_unless_quiesced(slot).await else { return Ok(()) };
         let written = self.write_step(&guard, &step).await;
         guard.unlock();
-        // The segment workers skip a locked partition, so they may have dropped the request to rewrite it.
-        let mut table = self.table.borrow_mut();
-        if table.partition(slot).is_some_and(|p| p.health().needs_rewrite()) {
-            self.buffer.mark_write_due(&mut table, slot);
-        }
         written
     }
 

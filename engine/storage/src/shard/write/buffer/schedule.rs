@@ -79,7 +79,8 @@ impl<D: Disk> WriteBuffer<D> {
             || partition.tail().oldest_unwritten().is_some_and(|oldest| oldest <= state.force_below)
     }
 
-    /// Requeues a partition whose write lock was just released, if it has unwritten data.
+    /// Requeues a partition whose write lock was just released, if it has data to write or rewrite. The segment workers
+    /// discarded their requests for it while it was locked.
     pub(super) fn requeue_unlocked(&self, table: &mut Partitions<D>, slot: u32) {
         let mut state = self.state.borrow_mut();
         let force_below = state.force_below;
@@ -88,12 +89,17 @@ impl<D: Disk> WriteBuffer<D> {
             // The next tick tries again.
             return;
         }
+        // A flush may have failed meanwhile, and a checkpoint may be waiting for the rewrite.
+        let needs_rewrite = partition.health().needs_rewrite();
         let forced = partition.tail().oldest_unwritten().is_some_and(|oldest| oldest <= force_below);
         if forced {
             state.forced.push_back(slot);
         }
         if table.partition(slot).is_some_and(|p| p.tail().unwritten_bytes() > 0) {
             state.mark_dirty(table, slot);
+        }
+        if needs_rewrite {
+            state.mark_write_due(table, slot);
         }
     }
 

@@ -33,7 +33,7 @@ impl<'a, D: Disk> WriteGuard<'a, D> {
         self.lock.begin_backfill()
     }
 
-    /// Releases the lock, requeues the partition if it has unwritten data, and wakes the tasks waiting for it.
+    /// Releases the lock, requeues the partition if it has work, and wakes the tasks waiting for it.
     pub(in crate::shard) fn unlock(self) {
         let buffer = self.requeue.buffer;
         self.unlock_without_waking(&mut buffer.table.borrow_mut());
