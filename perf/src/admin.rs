@@ -8,6 +8,7 @@ use anyhow::{Context, ensure};
 use auth::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::address::HTTPS;
+use crate::exit::UsageError;
 use crate::load::client::connect;
 use crate::security::SecurityArgs;
 
@@ -121,7 +122,10 @@ pub(crate) struct AdminEndpoint {
 impl AdminEndpoint {
     /// If `at` begins with `https://`, `security` supplies the trusted CAs and the client certificate.
     pub(crate) fn new(at: &str, security: &SecurityArgs) -> anyhow::Result<Self> {
-        Ok(Self { at: at.to_owned(), tls: at.starts_with(HTTPS).then(|| security.tls()).transpose()? })
+        Ok(Self {
+            at: at.to_owned(),
+            tls: at.starts_with(HTTPS).then(|| security.tls()).transpose().map_err(UsageError::because)?,
+        })
     }
 
     /// Returns the body of a successful response.

@@ -6,13 +6,12 @@ use std::num::ParseFloatError;
 use serde::Deserialize;
 
 use super::quantity::{
-    AcksArg, Bytes, CodecArg, DurationArg, Fraction, RatePlan, RecordSizes, SettingArg, ThreadsArg, pairs,
+    AcksArg, Bytes, CodecArg, DurationArg, Fraction, RatePlan, RecordSizes, SettingArg, ThreadsArg,
+    TransactionSizeArg, pairs,
 };
 use super::slo::{self, Slo};
 use super::topic_profile::TopicProfileArg;
-use crate::load::plan::{
-    Arrivals, GroupProtocol, KeySpread, Mode, StartAt, TopicDurability, TransactionSize,
-};
+use crate::load::plan::{Arrivals, GroupProtocol, KeySpread, Mode, StartAt, TopicDurability};
 
 /// Options that define the load. `super::resolve` supplies the defaults.
 #[derive(clap::Args, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -175,7 +174,7 @@ pub struct LoadOptions {
     /// Produce in transactions and consume with read_committed. Commit after a record count (1000) or a time (10ms);
     /// 100ms if no value is given
     #[arg(long, value_name = "N|TIME", num_args = 0..=1, default_missing_value = "100ms")]
-    pub transactional: Option<TransactionSize>,
+    pub transactional: Option<TransactionSizeArg>,
     /// Durability mode of the topic, set through flush.messages on any broker [default: the broker's setting]
     #[arg(long, value_enum, conflicts_with = "relaxed")]
     pub promise: Option<TopicDurability>,

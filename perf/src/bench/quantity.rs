@@ -47,6 +47,10 @@ pub struct AcksArg(pub Acks);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CodecArg(pub Codec);
 
+/// When a producer commits: after a record count such as `1000`, or a time such as `10ms`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TransactionSizeArg(pub TransactionSize);
+
 /// A share: `50%` or `0.5`.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Fraction(pub f64);
@@ -266,26 +270,26 @@ impl FromStr for Fraction {
 }
 
 /// A bare number is records, one with a unit a time.
-impl FromStr for TransactionSize {
+impl FromStr for TransactionSizeArg {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<TransactionSize, String> {
+    fn from_str(text: &str) -> Result<TransactionSizeArg, String> {
         let size = if text.ends_with(char::is_alphabetic) {
             text.parse().ok().map(|DurationArg(length)| TransactionSize::Time(length))
         } else {
             text.replace('_', "").parse().ok().map(TransactionSize::Records)
         };
-        size.ok_or_else(|| {
+        size.map(TransactionSizeArg).ok_or_else(|| {
             format!("{text:?} is neither a number of records, such as 1000, nor a time, such as 10ms")
         })
     }
 }
 
-impl fmt::Display for TransactionSize {
+impl fmt::Display for TransactionSizeArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
+        match self.0 {
             TransactionSize::Records(records) => write!(f, "{records}"),
-            TransactionSize::Time(length) => write!(f, "{}", DurationArg(*length)),
+            TransactionSize::Time(length) => write!(f, "{}", DurationArg(length)),
         }
     }
 }
@@ -424,7 +428,7 @@ deserialize_as_text!(
     CodecArg,
     Fraction,
     RatePlan,
-    TransactionSize
+    TransactionSizeArg
 );
 
 /// In a workload file settings are a table, in order of their names.

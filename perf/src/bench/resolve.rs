@@ -8,7 +8,9 @@ use std::time::Duration;
 use base::record::Codec;
 
 use super::load_options::{GroupProtocolArg, LoadOptions};
-use super::quantity::{AcksArg, Bytes, CodecArg, DurationArg, RatePlan, SettingArg, SizeRange, ThreadsArg};
+use super::quantity::{
+    AcksArg, Bytes, CodecArg, DurationArg, RatePlan, SettingArg, SizeRange, ThreadsArg, TransactionSizeArg,
+};
 use super::slo::Slo;
 use super::topic_profile::{self, TopicProfileArg};
 use crate::load::access::ConnectionConfig;
@@ -217,7 +219,7 @@ fn base_plan(p: &mut OptionResolver<'_>, topic: String) -> Plan {
         idempotence: false,
         warm_up: p.pick("warmup", |k| &k.warmup, || DurationArg(Duration::from_secs(5))).0,
         warm_rule: warm_rule(p),
-        transaction: p.maybe("transactional", |k| &k.transactional),
+        transaction: p.maybe("transactional", |k| &k.transactional).map(|size| size.0),
         duration: p.pick("duration", |k| &k.duration, || DurationArg(Duration::from_secs(30))).0,
         interval: Duration::from_secs(1),
         bytes_max: p.maybe("bytes", |k| &k.bytes).map_or(u64::MAX, |bytes| bytes.0),
@@ -427,7 +429,7 @@ pub fn load_settings(plan: &Plan) -> LoadSettings {
         acks: plan.acks,
         compression: topic_profile::codec_names(plan),
         idempotence: plan.idempotence,
-        transaction: plan.transaction.map(|size| size.to_string()),
+        transaction: plan.transaction.map(|size| TransactionSizeArg(size).to_string()),
         security: (!plan.access.is_plain()).then(|| plan.access.protocol().to_string()),
         seed: plan.seed,
     }

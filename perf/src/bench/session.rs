@@ -294,7 +294,7 @@ fn access(args: &BenchArgs, file: &LoadOptions) -> anyhow::Result<(ConnectionCon
     if !args.brokers.is_empty() {
         let mut security = args.security.clone();
         security.properties.extend(tls.map(|tls| format!("tls.enabled={tls}")));
-        return Ok((security.read()?.access, None));
+        return Ok((security.read().map_err(exit::UsageError::because)?.access, None));
     }
     if args.security.is_given() {
         eprintln!(
@@ -303,7 +303,10 @@ fn access(args: &BenchArgs, file: &LoadOptions) -> anyhow::Result<(ConnectionCon
     }
     let certificate = (tls == Some(true)).then(Certificate::new).transpose()?;
     let properties = certificate.iter().map(Certificate::trust).collect();
-    Ok((SecurityArgs { command_config: None, properties }.read()?.access, certificate))
+    Ok((
+        SecurityArgs { command_config: None, properties }.read().map_err(exit::UsageError::because)?.access,
+        certificate,
+    ))
 }
 
 fn payload(file: &Path) -> anyhow::Result<Payload> {

@@ -141,7 +141,7 @@ pub fn noise_floor(figures: &[(f64, f64)], pairs: usize) -> Option<f64> {
         .map(|_| {
             for slot in &mut draw {
                 let log = logs[random.below(logs.len() as u64) as usize];
-                *slot = if random.next() & 1 == 0 { log } else { -log };
+                *slot = if random.next_u64() & 1 == 0 { log } else { -log };
             }
             draw.sort_by(f64::total_cmp);
             middle(&draw).abs()

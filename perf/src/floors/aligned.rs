@@ -22,7 +22,7 @@ impl AlignedBuffer {
         let mut bytes = vec![0; len + BLOCK_BYTES];
         let mut random = Random::new(0);
         for word in bytes.chunks_exact_mut(8) {
-            word.copy_from_slice(&random.next().to_le_bytes());
+            word.copy_from_slice(&random.next_u64().to_le_bytes());
         }
         let from = bytes.as_ptr().align_offset(BLOCK_BYTES);
         assert!(from < BLOCK_BYTES, "a byte pointer can be aligned within a block");

@@ -85,7 +85,7 @@ impl Filler {
                 let mut owed = 0.0;
                 for chunk in bytes.chunks_mut(8) {
                     owed += share;
-                    let word = if owed >= 1.0 { random.next().to_le_bytes() } else { [b'r'; 8] };
+                    let word = if owed >= 1.0 { random.next_u64().to_le_bytes() } else { [b'r'; 8] };
                     owed -= if owed >= 1.0 { 1.0 } else { 0.0 };
                     chunk.copy_from_slice(&word[..chunk.len()]);
                 }

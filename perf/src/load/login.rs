@@ -4,6 +4,7 @@
 //! until it has nothing more to send. No other request may leave meanwhile.
 
 use std::path::PathBuf;
+use std::time::Instant;
 
 use auth::sasl::{self, Secret};
 use wire::{
@@ -12,7 +13,6 @@ use wire::{
 };
 
 use super::access::{Credentials, Sasl};
-use super::clock::now_ns;
 
 /// Tells answers of a login from those of requests that left before it; Java's client reserves it for this too.
 pub(super) const CORRELATION_ID: i32 = i32::MAX;
@@ -52,6 +52,8 @@ pub(super) struct SaslSession {
     version: i16,
     /// `None` until the handshake is answered.
     exchange: Option<sasl::Login>,
+    /// The origin of `began_ns` and `due_ns`.
+    created: Instant,
     began_ns: u64,
     /// When the next login is due; `None`: never.
     due_ns: Option<u64>,
@@ -65,6 +67,7 @@ impl SaslSession {
             client_id: client_id.to_owned(),
             version,
             exchange: None,
+            created: Instant::now(),
             began_ns: 0,
             due_ns: Some(0),
         }
@@ -72,12 +75,12 @@ impl SaslSession {
 
     /// Whether a login must precede the next request.
     pub(super) fn is_due(&self) -> bool {
-        self.due_ns.is_some_and(|due_ns| due_ns <= now_ns())
+        self.due_ns.is_some_and(|due_ns| due_ns <= self.age_ns())
     }
 
     /// The first frame of a login.
     pub(super) fn begin(&mut self) -> Vec<u8> {
-        (self.exchange, self.began_ns) = (None, now_ns());
+        (self.exchange, self.began_ns) = (None, self.age_ns());
         self.frame(HANDSHAKE_VERSION, &sasl_handshake::Request { mechanism: self.sasl.mechanism.name() })
     }
 
@@ -103,6 +106,10 @@ impl SaslSession {
             }
         };
         Ok(next.map(|said| self.frame(self.version, &sasl_authenticate::Request { auth_bytes: &said })))
+    }
+
+    fn age_ns(&self) -> u64 {
+        self.created.elapsed().as_nanos() as u64
     }
 
     fn after_handshake(&mut self, reader: &mut Reader<'_>) -> Result<Vec<u8>, LoginError> {

@@ -130,7 +130,7 @@ impl Producer {
                 together: run.plan.batch_records,
                 arrivals,
             };
-            self.schedule = Some(Schedule::new(start_ns, shape, self.writer.random.next()));
+            self.schedule = Some(Schedule::new(start_ns, shape, self.writer.random.next_u64()));
         }
     }
 

@@ -59,9 +59,9 @@ impl Stamp {
     fn masked(self, seed: u64) -> Stamp {
         let mut mask = Random::new(seed.swap_bytes());
         Stamp {
-            run: self.run ^ mask.next() as u32,
-            producer: self.producer ^ mask.next() as u32,
-            planned_ns: self.planned_ns ^ (mask.next() | SCRAMBLED),
+            run: self.run ^ mask.next_u64() as u32,
+            producer: self.producer ^ mask.next_u64() as u32,
+            planned_ns: self.planned_ns ^ (mask.next_u64() | SCRAMBLED),
             ..self
         }
     }

@@ -96,8 +96,8 @@ impl Traffic {
             partition: 0,
             batch_records: 0,
             batch_filled: 0,
-            partition_positions: EvenSequence::root_two(random.next()),
-            batch_positions: EvenSequence::golden(random.next()),
+            partition_positions: EvenSequence::root_two(random.next_u64()),
+            batch_positions: EvenSequence::golden(random.next_u64()),
         };
         traffic.draw_batch();
         Some(traffic)

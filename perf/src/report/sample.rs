@@ -389,7 +389,7 @@ fn interval(random: &mut Random, second: u64, slowness: f64) -> Interval {
         record(&mut set.end_to_end, service + queued + delivered);
         record(&mut set.fetch, delivered);
     }
-    let jitter = random.next() % 240;
+    let jitter = random.next_u64() % 240;
     Interval {
         start: Duration::from_secs(second),
         length: data::interval_length(Duration::from_secs(SECONDS)),

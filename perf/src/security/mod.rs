@@ -34,7 +34,6 @@ use anyhow::bail;
 use auth::rustls::ClientConfig;
 
 use crate::address::broker_address;
-use crate::exit::UsageError;
 use crate::load::access::ConnectionConfig;
 use names::Key;
 pub(crate) use names::displayed as displayed_name;
@@ -111,15 +110,15 @@ impl SecurityArgs {
     ///
     /// # Errors
     /// A setting that is unknown, cannot be honoured, or names what cannot be read.
-    pub fn read(&self) -> Result<ClientProfile, UsageError> {
+    pub fn read(&self) -> anyhow::Result<ClientProfile> {
         let settings = Settings::read(self.command_config.as_deref(), &self.properties);
-        settings.and_then(|settings| profile(&settings)).map_err(UsageError::because)
+        settings.and_then(|settings| profile(&settings))
     }
 
     /// Whom to trust and what to show, for who knows that the other end speaks TLS.
-    pub(crate) fn tls(&self) -> Result<Arc<ClientConfig>, UsageError> {
+    pub(crate) fn tls(&self) -> anyhow::Result<Arc<ClientConfig>> {
         let settings = Settings::read(self.command_config.as_deref(), &self.properties);
-        settings.and_then(|settings| tls::config(&settings)).map_err(UsageError::because)
+        settings.and_then(|settings| tls::config(&settings))
     }
 }
 

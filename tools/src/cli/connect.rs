@@ -38,7 +38,8 @@ pub(super) struct ConnectionArgs {
 impl ConnectionArgs {
     /// The brokers, at least one, and what connections to them are made with.
     pub(super) fn profile(&self) -> Result<ClientProfile, UsageError> {
-        let mut profile = self.security().map_err(UsageError::because)?.read()?;
+        let mut profile =
+            self.security().and_then(|security| security.read()).map_err(UsageError::because)?;
         if !self.brokers.is_empty() {
             profile.brokers.clone_from(&self.brokers);
         } else if profile.brokers.is_empty() {

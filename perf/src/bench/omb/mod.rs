@@ -25,7 +25,7 @@ use serde::Deserialize;
 use yaml::parse;
 
 use super::load_options::{GroupProtocolArg, LoadOptions};
-use super::quantity::{Bytes, DurationArg, Fraction, SettingArg, SizeRange};
+use super::quantity::{Bytes, DurationArg, Fraction, SettingArg, SizeRange, TransactionSizeArg};
 use super::topic_profile::TopicProfileArg;
 use crate::load::plan::{Arrivals, KeySpread, Mode, StartAt, TransactionSize};
 use crate::load::stamp::STAMP_BYTES;
@@ -394,7 +394,7 @@ impl Omb {
             // Despite its name, the setting counts records.
             let records =
                 d.requests_per_transaction.context("this driverClass requires requestsPerTransaction")?;
-            self.knobs.transactional = Some(TransactionSize::Records(records));
+            self.knobs.transactional = Some(TransactionSizeArg(TransactionSize::Records(records)));
             self.note(
                 "consumers use read_committed, so end-to-end latency includes the transaction's commit",
             );
