@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use auth::rustls::{ClientConfig, ClientConnection, StreamOwned};
+use client::address::HTTPS;
+use client::connect;
+use client::security::SecurityArgs;
 
-use crate::address::HTTPS;
 use crate::exit::UsageError;
-use crate::load::client::connect;
-use crate::security::SecurityArgs;
 
 /// How long the endpoint may take.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -15,11 +15,12 @@
 
 use std::fmt::Display;
 
+use client::ClientError;
+use load::LoadError;
+
 use crate::bench::{child, disk};
 use crate::compare::CompareError;
 use crate::compare::noise::NoiseError;
-use crate::load::LoadError;
-use crate::load::client::ClientError;
 
 /// Failed.
 pub const FAILED: u8 = 1;
@@ -199,7 +200,7 @@ mod tests {
         let cases: [(anyhow::Error, u8); 7] = [
             (anyhow!("anything"), FAILED),
             (UsageError::new("bad flag").into(), USAGE),
-            (LoadError::Plan(crate::load::plan::PlanError::NoWindow).into(), USAGE),
+            (LoadError::Plan(load::plan::PlanError::NoWindow).into(), USAGE),
             (refusal.into(), PRECONDITION),
             (not_ready.into(), PRECONDITION),
             (nobody().into(), CONNECTION),

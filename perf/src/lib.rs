@@ -7,10 +7,7 @@
 //! | [`compare`] | Statistical comparison of two sets of runs |
 //! | [`versus`] | Interleaved comparison of Ringlog with another broker |
 //! | [`floors`] | Disk, loopback and CPU limits, measured without a broker |
-//! | [`load`] | The load generator and its Kafka client |
 //! | [`report`] | Terminal summary, `report.json`, histogram logs and HTML pages |
-//! | [`address`] | Parsing of broker and admin addresses |
-//! | [`security`] | Client TLS and SASL settings |
 //! | [`admin`] | HTTP client for a broker's admin endpoint |
 //! | [`exit`] | Exit codes and the errors that map to them |
 //! | `color` | Coloured terminal output |
@@ -22,8 +19,7 @@
 //! | [`text`] | Decoding of UTF-8 and UTF-16 input |
 //!
 //! This crate is a client: it runs brokers as separate processes and talks to them through the Kafka protocol and the
-//! admin endpoint. From the workspace it imports only `auth`, `wire`, `engine::record` and `engine::base`. The
-//! commands in `tools` reuse its Kafka client.
+//! admin endpoint. The load generator is the [`load`] crate, and the Kafka client is the [`client`] crate.
 //!
 //! The `sample-reports` feature adds synthetic reports for tests and the `sample_report` example.
 
@@ -32,7 +28,6 @@
 #[macro_use]
 mod stdio;
 
-pub mod address;
 pub mod admin;
 pub mod bench;
 pub mod color;
@@ -40,11 +35,9 @@ pub mod compare;
 pub mod default_dirs;
 pub mod exit;
 pub mod floors;
-pub mod load;
 mod process;
 pub mod report;
 mod scratch;
-pub mod security;
 pub mod stop;
 pub mod text;
 pub mod versus;

@@ -6,8 +6,8 @@
 //! | [`log`] | Offline inspection and verification of data directories |
 //! | `printable` | Escaping of untrusted text for the terminal |
 //!
-//! The `server` crate implements the broker. The `perf` crate implements `bench`, `report` and the Kafka client that
-//! the commands use.
+//! The `server` crate implements the broker. The `perf` crate implements `bench` and `report`. The commands use the
+//! Kafka client in the `client` crate.
 
 pub mod cli;
 pub mod log;

@@ -1,11 +1,12 @@
 //! Builds a report from a load's outcome. Final, interim and merged reports all take this path.
 
+use load::Outcome;
+use load::plan::Plan;
+
 use super::cpu_stats::CpuInterference;
 use super::resolve::{ResolvedLoad, load_settings};
 use super::slo::{self, Slo};
 use super::{BenchArgs, cluster, describe, outcome, tail};
-use crate::load::Outcome;
-use crate::load::plan::Plan;
 use crate::report::Run;
 use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint, SCHEMA_VERSION, Verdict};
 use crate::report::identity;

@@ -10,12 +10,12 @@ use std::sync::mpsc::{self, TryRecvError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use load::cpus::cpus_of;
 use rustix::process::{Pid, Signal};
 use rustix::thread::{sched_getaffinity, sched_setaffinity};
 
-use crate::load::cpus::cpus_of;
+use crate::bench::certificate::Certificate;
 use crate::process::{end_within, last_words, signal};
-use crate::security::certificate::Certificate;
 
 /// How long a broker may take to say that it is ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);

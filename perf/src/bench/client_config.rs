@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, ensure};
+use client::security::{displayed_name, secrets};
+use load::plan::{Acks, IDEMPOTENT_DEPTH_MAX};
 
 use super::BenchArgs;
 use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::properties::{self, Client};
 use super::resolve::settle;
-use crate::load::plan::{Acks, IDEMPOTENT_DEPTH_MAX};
 use crate::report::data::Origin;
-use crate::security::{displayed_name, secrets};
 
 /// Adds the properties to `workload` if they are to be applied. Returns notes for the user.
 pub(super) fn merge(args: &BenchArgs, workload: &mut LoadOptions) -> anyhow::Result<Vec<String>> {
@@ -97,9 +97,10 @@ fn notes(given: &[(String, String)], args: &BenchArgs, workload: &LoadOptions) -
 
 #[cfg(test)]
 mod tests {
+    use load::plan::Plan;
+
     use super::*;
     use crate::bench::{Bench, workload};
-    use crate::load::plan::Plan;
 
     fn resolve(flags: &str, properties: &str, workload: &str) -> anyhow::Result<(Plan, String)> {
         let file = tempfile::NamedTempFile::new().unwrap();

@@ -5,15 +5,15 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use anyhow::Context;
+use client::Client;
+use load::plan::Plan;
+use load::provision::await_leaders;
+use load::{Phase, Progress};
 
 use super::BenchArgs;
 use super::resolve::ResolvedLoad;
 use super::target::Target;
 use crate::exit::{UsageError, sentence};
-use crate::load::client::Client;
-use crate::load::plan::Plan;
-use crate::load::provision::await_leaders;
-use crate::load::{Phase, Progress};
 use crate::report::cluster::{Cluster, KilledBroker};
 use crate::report::data::BrokerFacts;
 

@@ -8,10 +8,10 @@ use std::fs::{File, Permissions, TryLockError};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use load::cpus::{listed, usable_cpus};
 use rustix::fs::{Mode, OFlags};
 
 use super::BenchArgs;
-use crate::load::cpus::{listed, usable_cpus};
 
 /// Not `$TMPDIR`: all users and network namespaces of a machine must see the same files.
 const LOCK_DIR: &str = "/tmp";

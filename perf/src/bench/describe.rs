@@ -2,16 +2,17 @@
 
 use std::path::Path;
 
+use client::security::secrets::redacted;
+use load::cpus::usable_cpus;
+use load::plan::{Pace, Plan};
+
 use super::BenchArgs;
 use super::quantity::{DurationArg, Fraction};
 use super::resolve::{ResolvedLoad, load_settings};
-use crate::load::cpus::usable_cpus;
-use crate::load::plan::{Pace, Plan};
 use crate::report;
 use crate::report::data::{BrokerFacts, MachineFingerprint, Origin, Setting};
 use crate::report::identity;
 use crate::report::terminal;
-use crate::security::secrets::redacted;
 
 /// Prints the machine, broker and load to standard error.
 pub(super) fn header(settled: &ResolvedLoad, machine: &MachineFingerprint, broker: &BrokerFacts) {

@@ -6,12 +6,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use load::plan::{Pace, Plan};
 use rustix::fs::{statfs, statvfs};
 
 use super::BenchArgs;
 use super::quantity::Bytes;
 use super::resolve::ResolvedLoad;
-use crate::load::plan::{Pace, Plan};
 use crate::report::{terminal, units};
 
 /// The default of `--min-free`. It covers what a fast disk writes between two checks and while the run stops.

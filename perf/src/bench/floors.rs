@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use anyhow::Context;
+use load::cpus::usable_cpus;
 
 use super::disk;
 use super::quantity::Bytes;
 use crate::default_dirs;
 use crate::exit;
 use crate::floors::{self, Budget, Cores, FloorSession};
-use crate::load::cpus::usable_cpus;
 use crate::report::data::{Floors, FloorsSource};
 use crate::report::{machine, terminal, units};
 

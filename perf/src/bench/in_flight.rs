@@ -3,8 +3,9 @@
 //! A record is planned when it is due but counted when it is acknowledged. In a short measurement, a few requests that cross
 //! either edge are enough to move the acknowledged rate by more than the tolerance.
 
-use crate::load::interval::{Interval, latency_histogram};
-use crate::load::recorder::Measurements;
+use load::interval::{Interval, latency_histogram};
+use load::recorder::Measurements;
+
 use crate::report::validity::RATE_TOLERANCE;
 
 /// Whether latency was steady, and the acknowledged records differ from the `planned` ones by no more than can be in flight.

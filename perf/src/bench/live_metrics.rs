@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use load::interval::{Counts, latency_histogram};
+use load::{Phase, Progress};
 
 use super::progress::phase_name;
 use crate::exit::PreconditionError;
-use crate::load::interval::{Counts, latency_histogram};
-use crate::load::{Phase, Progress};
 
 /// The oldest connection is closed beyond this number, so idle clients cannot lock out a scraper.
 const CONNECTIONS_MAX: usize = 16;

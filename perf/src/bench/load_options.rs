@@ -3,6 +3,8 @@
 use std::fmt;
 use std::num::ParseFloatError;
 
+use client::group::GroupProtocol;
+use load::plan::{Arrivals, KeySpread, Mode, StartAt, TopicDurability};
 use serde::Deserialize;
 
 use super::quantity::{
@@ -11,7 +13,6 @@ use super::quantity::{
 };
 use super::slo::{self, Slo};
 use super::topic_profile::TopicProfileArg;
-use crate::load::plan::{Arrivals, GroupProtocol, KeySpread, Mode, StartAt, TopicDurability};
 
 /// Options that define the load. `super::resolve` supplies the defaults.
 #[derive(clap::Args, Deserialize, Clone, Debug, Default, PartialEq)]

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use load::{Outcome, PartialRun, Phase, Progress};
 
 use super::attribution::StageMonitor;
 use super::cluster::Killer;
@@ -22,7 +23,6 @@ use super::target::Target;
 use super::watch::LocalObserver;
 use super::{BenchArgs, assemble, outcome};
 use crate::exit::sentence;
-use crate::load::{Outcome, PartialRun, Phase, Progress};
 use crate::report::Run;
 use crate::report::data::{BrokerFacts, DurabilityMode, MachineFingerprint};
 

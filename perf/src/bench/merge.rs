@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Context;
+use load::Outcome;
 
 use super::assemble;
 use super::distributed::results::{self, WorkerFile};
@@ -10,7 +11,6 @@ use super::load_options::LoadOptions;
 use super::resolve::settle;
 use super::run::exit_code;
 use crate::exit::{self, UsageError};
-use crate::load::{self, Outcome};
 use crate::report::attribution::Attribution;
 use crate::report::json::RunReport;
 use crate::report::{Run, calendar, folder, print_summary};

@@ -15,6 +15,7 @@
 //! | `disk` | Checks free space before and during a run |
 //! | `disk_stats` | Samples the kernel's disk counters |
 //! | `target` | The broker under test: local, null or external |
+//! | `certificate` | A temporary certificate for brokers that a benchmark starts |
 //! | `child` | Starts and stops a local broker |
 //! | `cluster` | Local clusters (`--nodes`) and `--kill-one` |
 //! | `faults` | The commands of `--at`, and the recovery from each |
@@ -58,6 +59,7 @@ mod attribution;
 mod backlog;
 mod broker_events;
 pub(crate) mod builtin;
+pub(crate) mod certificate;
 pub mod child;
 mod client_config;
 mod cluster;
@@ -109,11 +111,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, FromArgMatches};
+use client::security::SecurityArgs;
 
 use crate::default_dirs;
-use crate::security::SecurityArgs;
 use crate::versus::{self, VersusArgs};
-
 pub use describe::quoted as shell_quoted;
 pub use faults::ScheduledCommand;
 pub use run::{run, run_default};
@@ -220,7 +221,7 @@ pub struct BenchArgs {
     #[arg(long)]
     pub apply_properties: bool,
     /// Test these running Kafka-compatible brokers instead of starting a local one
-    #[arg(long, short, value_name = "HOST:PORT", visible_alias = "bootstrap-server", value_delimiter = ',', value_parser = crate::address::broker_address)]
+    #[arg(long, short, value_name = "HOST:PORT", visible_alias = "bootstrap-server", value_delimiter = ',', value_parser = client::address::broker_address)]
     pub brokers: Vec<String>,
     /// TLS and SASL options for `--brokers`.
     #[command(flatten)]

@@ -1,11 +1,12 @@
 //! Converts the measurements of a load into sections of the report.
 
+use load::Outcome;
+use load::interval::Counts;
+use load::plan::Plan;
+use load::warm::WarmWindow;
+
 use super::cpu_stats::CpuInterference;
 use super::in_flight;
-use crate::load::Outcome;
-use crate::load::interval::Counts;
-use crate::load::plan::Plan;
-use crate::load::warm::WarmWindow;
 use crate::report::cluster::{Failover, KilledBroker};
 use crate::report::data;
 use crate::report::data::CheckVerdict;
@@ -216,12 +217,13 @@ pub(super) fn validity(outcome: &Outcome, plan: &Plan, others: Option<CpuInterfe
 
 #[cfg(test)]
 mod tests {
+    use load::PartialRun;
+    use load::interval::LatencyKind;
+    use load::recorder::Recorder;
+
     use super::*;
     use crate::bench::load_options::LoadOptions;
     use crate::bench::resolve::settle;
-    use crate::load::PartialRun;
-    use crate::load::interval::LatencyKind;
-    use crate::load::recorder::Recorder;
 
     const MS: u64 = 1_000_000;
 

@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use load::clock;
 
 use super::quantity::DurationArg;
 use super::series::Series;
@@ -13,7 +14,6 @@ use super::{BenchArgs, describe};
 use crate::compare::{self, CompareOptions, runs, text};
 use crate::default_dirs;
 use crate::exit;
-use crate::load::clock;
 use crate::report::terminal::{self, Screen};
 use crate::report::{calendar, folder, machine, page, units, validity};
 

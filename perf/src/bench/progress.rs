@@ -4,9 +4,9 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use load::interval::{Counts, latency_histogram};
+use load::{Phase, Progress};
 
-use crate::load::interval::{Counts, latency_histogram};
-use crate::load::{Phase, Progress};
 use crate::report::{LiveSample, ProgressLine, quantile};
 
 /// Rates over a shorter time are noise.

@@ -5,9 +5,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use base::record::Codec;
+use load::plan::{Acks, Sizes, Stage, TransactionSize, WeightedSize};
 use serde::de::{Deserialize, Deserializer, Visitor};
-
-use crate::load::plan::{Acks, Sizes, Stage, TransactionSize, WeightedSize};
 
 /// A stretch of time: `30s`, `500ms`, `2m`, `1h`; a bare number is seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

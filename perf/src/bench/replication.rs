@@ -6,11 +6,12 @@
 
 use std::time::Duration;
 
+use load::plan::Pace;
+
 use super::load_options::LoadOptions;
 use super::quantity::DurationArg;
 use super::resolve::ResolvedLoad;
 use super::session::BenchSession;
-use crate::load::plan::Pace;
 use crate::report::cluster::{Replication, ReplicationRun};
 use crate::report::data::{Interval, Verdict};
 use crate::report::json::{Percentiles, Rates};

@@ -6,6 +6,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use base::record::Codec;
+use client::access::ConnectionConfig;
+use load::plan::{
+    Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Membership, Mode, Pace, Payload, Plan, ProducerLimits,
+    QueueSettings, Stage, TopicDurability,
+};
+use load::schedule;
+use load::warm::WarmRule;
 
 use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::quantity::{
@@ -13,13 +20,6 @@ use super::quantity::{
 };
 use super::slo::Slo;
 use super::topic_profile::{self, TopicProfileArg};
-use crate::load::access::ConnectionConfig;
-use crate::load::plan::{
-    Acks, Arrivals, IDEMPOTENT_DEPTH_MAX, Membership, Mode, Pace, Payload, Plan, ProducerLimits,
-    QueueSettings, Stage, TopicDurability,
-};
-use crate::load::schedule;
-use crate::load::warm::WarmRule;
 use crate::report::data::{self, LoadSettings, Origin, Setting};
 
 /// Records per second of a run that says nothing: moderate, so that any disk keeps up.
@@ -437,8 +437,9 @@ pub fn load_settings(plan: &Plan) -> LoadSettings {
 
 #[cfg(test)]
 mod tests {
+    use load::plan::Sizes;
+
     use super::*;
-    use crate::load::plan::Sizes;
 
     fn knobs(toml: &str) -> LoadOptions {
         crate::bench::workload::parse(toml).expect("a workload")

@@ -1,6 +1,7 @@
 //! A single benchmark: resolve the options, start the broker, run the load, report and clean up.
 
 use anyhow::Context;
+use load::Outcome;
 
 use super::replication::SingleReplicaBaseline;
 use super::run_floors::RunFloors;
@@ -8,7 +9,6 @@ use super::session::BenchSession;
 use super::{BenchArgs, faults, first_run, slo};
 use crate::exit;
 use crate::exit::sentence;
-use crate::load::Outcome;
 use crate::report::json::RunReport;
 use crate::report::{Run, summary, terminal, validity};
 

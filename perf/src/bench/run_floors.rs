@@ -5,15 +5,15 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::Context;
+use client::access::ConnectionConfig;
+use load::cpus::usable_cpus;
+use load::interval::Counts;
+use load::null::{KEEP_BYTES_MAX, NullBroker, Options};
+use load::plan::{Acks, KeySpread, Pace, Plan};
 
 use super::{BenchArgs, disk, resolve, workload};
 use crate::exit::UsageError;
 use crate::floors::{self, Budget, Cores, FloorSession};
-use crate::load::access::ConnectionConfig;
-use crate::load::cpus::usable_cpus;
-use crate::load::null::{KEEP_BYTES_MAX, NullBroker, Options};
-use crate::load::plan::{Acks, KeySpread, Pace, Plan};
-use crate::load::{self, interval::Counts};
 use crate::report::data::{Floors, FloorsSource, GENERATOR_SHARE_MAX};
 use crate::report::floors::rounded;
 use crate::report::json::RunReport;

@@ -7,6 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use client::Client;
+use client::access::ConnectionConfig;
+use client::security::SecurityArgs;
+use client::security::secrets::redacted;
+use load::null::KEEP_BYTES_MAX;
+use load::plan::Payload;
+use load::warm::WarmWindow;
+use load::{Outcome, clock, provision};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::cpu_claims::CpuClaims;
@@ -19,19 +27,11 @@ use super::quantity::DurationArg;
 use super::resolve::{ResolvedLoad, settle};
 use super::target::Target;
 use super::{BenchArgs, client_config, cluster, describe, workload};
+use crate::bench::certificate::Certificate;
 use crate::exit;
-use crate::load::access::ConnectionConfig;
-use crate::load::client::Client;
-use crate::load::null::KEEP_BYTES_MAX;
-use crate::load::plan::Payload;
-use crate::load::warm::WarmWindow;
-use crate::load::{Outcome, clock, provision};
 use crate::report::data::{BrokerFacts, MachineFingerprint};
 use crate::report::json::RunReport;
 use crate::report::{Run, calendar, folder, machine, terminal};
-use crate::security::SecurityArgs;
-use crate::security::certificate::Certificate;
-use crate::security::secrets::redacted;
 
 /// The largest file that fills values.
 const PAYLOAD_FILE_BYTES_MAX: u64 = 64 << 20;

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use clap::{Args, Command, FromArgMatches};
+use client::security::secrets::redacted;
 
 use super::BenchArgs;
 use super::load_options::{LoadOptions, PACES};
 use super::quantity::SettingArg;
 use crate::exit::UsageError;
-use crate::security::secrets::redacted;
 
 /// The word for a side on which nothing is changed.
 const PLAIN: &str = "default";
@@ -137,8 +137,9 @@ fn is_address(word: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use load::plan::Pace;
+
     use super::*;
-    use crate::load::plan::Pace;
 
     /// A broker with one setting, and one of its topics.
     const KNOWN: BrokerSettingChecks = BrokerSettingChecks {

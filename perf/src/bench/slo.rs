@@ -6,12 +6,12 @@ use std::fmt;
 use std::str::FromStr;
 
 use hdrhistogram::Histogram;
+use load::Outcome;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::quantity::{Bytes, DurationArg, Fraction};
 use super::workload::nearest;
-use crate::load::Outcome;
 use crate::report::Run;
 use crate::report::data::{CheckVerdict, SloResult};
 use crate::report::faults::Faults;
@@ -225,10 +225,11 @@ fn figures() -> impl Iterator<Item = &'static str> {
 
 #[cfg(test)]
 mod tests {
+    use load::PartialRun;
+
     use super::*;
     use crate::bench::load_options::LoadOptions;
     use crate::bench::resolve::settle;
-    use crate::load::PartialRun;
     use crate::report::sample;
 
     fn result(limit: &str, run: &Run) -> SloResult {

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
+use client::Client;
+use client::security::portable::MemoryFiles;
+use load::plan::{Plan, Worker};
+use load::provision;
 
 use super::BenchArgs;
 use super::distributed::{Job, Uplink, WorkerError, WorkerMessage};
 use super::session::BenchSession;
-use crate::load::client::Client;
-use crate::load::plan::{Plan, Worker};
-use crate::load::{self, provision};
 use crate::report::machine;
-use crate::security::portable::MemoryFiles;
 
 /// Runs one job and returns the exit code. The job's errors go to the coordinator.
 pub(super) fn run() -> anyhow::Result<u8> {

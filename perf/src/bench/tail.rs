@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::load::Outcome;
-use crate::load::cluster_events::{ClusterEvent, ClusterEventKind};
-use crate::load::plan::Plan;
+use load::Outcome;
+use load::cluster_events::{ClusterEvent, ClusterEventKind};
+use load::plan::Plan;
+
 use crate::report::events::{EventKind, TimelineEvent};
 use crate::report::json::{Percentiles, Produce, Rates, RunReport};
 use crate::report::tail::{BrokerLoad, ConsumerLag, SlowPartition};

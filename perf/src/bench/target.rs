@@ -5,6 +5,13 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use client::security::SecurityArgs;
+use client::setup::topic_configs;
+use client::{Client, ClientError};
+use load::cpus::usable_cpus;
+use load::null::NullBroker;
+use load::plan::Plan;
+use load::provision;
 
 use super::BenchArgs;
 use super::backlog::BacklogReading;
@@ -14,20 +21,13 @@ use super::resolve::ResolvedLoad;
 use super::stages::{self, BrokerMetricsSnapshot};
 use super::{cluster, disk, io_backend, run_floors};
 use crate::admin::{self, AdminEndpoint};
+use crate::bench::certificate::Certificate;
 use crate::default_dirs::{self, create_unique_dir};
 use crate::exit::{UsageError, sentence};
-use crate::load::client::{Client, ClientError};
-use crate::load::cpus::usable_cpus;
-use crate::load::null::NullBroker;
-use crate::load::plan::Plan;
-use crate::load::provision;
-use crate::load::setup::topic_configs;
 use crate::report::data::{BrokerFacts, BufferMode, DurabilityMode};
 use crate::report::folder;
 use crate::report::identity;
 use crate::scratch::{self, ScratchDir};
-use crate::security::SecurityArgs;
-use crate::security::certificate::Certificate;
 
 /// A broker under load.
 #[derive(Debug)]

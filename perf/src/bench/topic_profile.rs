@@ -4,12 +4,12 @@ use std::fmt::{self, Display};
 use std::str::FromStr;
 use std::sync::Arc;
 
+use load::plan::Plan;
+use load::profile::{Distribution, TopicProfile, TopicProfiles};
 use serde::Deserialize;
 
 use super::load_options::LoadOptions;
 use super::quantity::{CodecArg, Fraction, RecordSizes};
-use crate::load::plan::Plan;
-use crate::load::profile::{Distribution, TopicProfile, TopicProfiles};
 
 /// The options of one topic. An absent key takes the value of the load option with the same name.
 #[derive(Deserialize, Clone, Debug, Default, PartialEq)]
@@ -146,10 +146,11 @@ impl Display for TopicProfileArg {
 
 #[cfg(test)]
 mod tests {
+    use load::plan::Pace;
+
     use crate::bench::describe::load_args;
     use crate::bench::resolve::{ResolvedLoad, load_settings, settle};
     use crate::bench::{Bench, workload};
-    use crate::load::plan::Pace;
 
     const FILE: &str = "mb-rate = 1
         [[topic-profile]]

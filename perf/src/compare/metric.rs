@@ -2,11 +2,11 @@
 
 use std::sync::LazyLock;
 
+use load::interval::{LatencyKind, LatencySet};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::stats::BetterDirection;
-use crate::load::interval::{LatencyKind, LatencySet};
 use crate::report::json::RunReport;
 use crate::report::percentile::Percentile;
 use crate::report::quantile::LADDER;

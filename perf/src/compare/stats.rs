@@ -9,7 +9,7 @@
 //! comparisons instead of one in twenty. With five pairs no interval can be wider than their range,
 //! which holds the true median with probability 1 − 2/2⁵ = 93.75 %.
 
-use crate::load::random::Random;
+use load::random::Random;
 
 /// With fewer pairs than this nothing is judged.
 pub const PAIRS_MIN: usize = 5;

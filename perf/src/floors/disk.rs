@@ -7,10 +7,11 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use load::cpus::pin;
+
 use super::aligned::AlignedBuffer;
 use super::budget::LoopLimit;
 use super::sample::Sample;
-use crate::load::cpus::pin;
 
 /// What is done with each block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

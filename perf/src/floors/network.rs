@@ -4,10 +4,11 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
+use load::cpus::pin;
+
 use super::budget::LoopLimit;
 use super::cores::Cores;
 use super::sample::Sample;
-use crate::load::cpus::pin;
 
 /// A request as small durable produces have it.
 pub(super) const REQUEST_BYTES: usize = 1 << 10;

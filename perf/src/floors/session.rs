@@ -4,6 +4,8 @@ use std::io;
 use std::path::Path;
 use std::time::Instant;
 
+use load::clock::wall_ms;
+
 use super::budget::Budget;
 use super::cores::Cores;
 use super::disk::{Blocks, Flush, overwrite, sequential};
@@ -13,7 +15,6 @@ use super::processor::process;
 use super::sample::Sample;
 use super::scratch::{FileAllocation, Scratch};
 use super::spec::{FloorSpec, Kind};
-use crate::load::clock::wall_ms;
 use crate::report::data::{Floor, FloorUnit, Floors, FloorsSource};
 use crate::report::floors::rounded;
 use crate::report::json::Percentiles;

@@ -1,11 +1,12 @@
 //! Which floors there are, and which matter for a given load.
 
+use load::plan::{Mode, Pace, Plan};
+
 use super::disk::{Flush, Transfer};
 use super::echo::Pace as EchoPace;
 use super::network::{Direction, Wait};
 use super::processor::CpuOperation;
 use super::scratch::FileAllocation;
-use crate::load::plan::{Mode, Pace, Plan};
 use crate::report::data::{FloorGroup, FloorUnit};
 use crate::report::units;
 

@@ -1,5 +1,12 @@
 //! The settings, machine and broker details in a [`RunReport`](super::json::RunReport), and their display text.
 
+pub use load::SetupTimes;
+pub use load::interval::{
+    Counts, INTERVALS_MAX, Interval, LATENCY_NS_MAX, LatencySet, OPERATIONS, SamplesOf, interval_length,
+    latency_histogram,
+};
+pub use load::plan::Acks;
+pub use load::warm::WarmEnd;
 use serde::{Deserialize, Serialize};
 
 use super::backlog::JournalBacklog;
@@ -9,13 +16,6 @@ pub use super::floors::{Floor, FloorGroup, FloorRatio, FloorUnit, Floors, Floors
 pub use super::profile::Profile;
 use super::stages::BrokerStages;
 use super::units;
-pub use crate::load::SetupTimes;
-pub use crate::load::interval::{
-    Counts, INTERVALS_MAX, Interval, LATENCY_NS_MAX, LatencySet, OPERATIONS, SamplesOf, interval_length,
-    latency_histogram,
-};
-pub use crate::load::plan::Acks;
-pub use crate::load::warm::WarmEnd;
 
 /// The version of `report.json`. It rises when a key changes its meaning or goes away.
 pub const SCHEMA_VERSION: u32 = 1;

@@ -1,10 +1,10 @@
 //! Consumer groups and share groups in a report.
 
+use load::group::ShareStats;
 use serde::{Deserialize, Serialize};
 
 use super::json::Percentiles;
 use super::units;
-use crate::load::share::ShareStats;
 
 /// All consumer groups of a run during the measurement.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -7,6 +7,8 @@
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use load::check::DataCheckCounts;
+use load::group::ShareStats;
 use serde::{Deserialize, Serialize};
 
 use super::attribution::Attribution;
@@ -26,8 +28,6 @@ use super::quantile::{LADDER, carried_ns};
 use super::remote::RemoteCluster;
 use super::tail::{BrokerLoad, ConsumerLag, SlowPartition};
 use super::units;
-use crate::load::check::DataCheckCounts;
-use crate::load::share::ShareStats;
 
 /// The whole document.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

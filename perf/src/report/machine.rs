@@ -5,10 +5,10 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use load::cpus::listed;
 use rustix::process::{Resource, getrlimit};
 
 use super::data::MachineFingerprint;
-use crate::load::cpus::listed;
 
 /// Describes this machine and the disk below `data_dir` (or below its nearest existing parent).
 pub fn fingerprint(data_dir: &Path) -> MachineFingerprint {

@@ -6,6 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use load::check::DataCheckCounts;
+use load::random::Random;
 
 use super::backlog::JournalBacklog;
 use super::cluster::{self, Cluster, Failover, KilledBroker, Replication};
@@ -20,8 +22,6 @@ use super::json::{Check, Percentiles, Produce, Rates, RunReport, Transactions, V
 use super::profile::{HotFunction, Profile};
 use super::stages::{BrokerEvent, BrokerEventKind, BrokerStages, CoreBusy, StageTime};
 use super::{Run, calendar, data};
-use crate::load::check::DataCheckCounts;
-use crate::load::random::Random;
 
 /// Seconds in the made-up run.
 const SECONDS: u64 = 30;

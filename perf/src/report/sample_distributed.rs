@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use load::group::ShareStats;
+
 use super::attribution::{AttributedInterval, Attribution, LatencyCause, LatencyPeak};
 use super::container::BrokerContainer;
 use super::data::Interval;
@@ -13,7 +15,6 @@ use super::json::{Produce, Rates};
 use super::remote::{RemoteBroker, RemoteCluster, TopicDurability};
 use super::tail::{BrokerLoad, ConsumerLag, SlowPartition};
 use super::{Run, sample};
-use crate::load::share::ShareStats;
 
 /// [`sample::run`] with workers, both kinds of groups and three remote brokers.
 pub fn run(seed: u64) -> Run {

@@ -95,8 +95,9 @@ impl ConsumerLag {
 
 #[cfg(test)]
 mod tests {
+    use load::interval::Counts;
+
     use super::*;
-    use crate::load::interval::Counts;
 
     #[test]
     fn lag_is_the_mean_over_groups_and_a_late_acknowledgement_leaves_no_trace() {

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
+use load::CALIBRATION;
+
 use super::VersusArgs;
 use super::chain::{BrokerLoad, Peers, RowChain};
 use super::document::Side;
 use super::suite::{Kind, Suite};
 use crate::bench::{quantity::DurationArg, workload};
-use crate::load::CALIBRATION;
 use crate::report::units;
 
 /// What a slot takes beside window and warm-up, for the estimate: a topic, the drain, the deletion, a quiet disk.

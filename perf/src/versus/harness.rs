@@ -46,7 +46,7 @@ impl Harness<'_> {
     /// Ends every broker; from now on they have all CPUs and the generator has no CPU of its own.
     pub(super) fn unpin(&mut self) {
         self.end();
-        self.place.cores = crate::load::cpus::all_cpus();
+        self.place.cores = load::cpus::all_cpus();
         self.load_core = None;
     }
 

@@ -9,17 +9,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use client::Client;
+use client::access::ConnectionConfig;
 use rustix::process::{Pid, Signal, kill_process_group};
 use wire::metadata;
 
 use super::peer::{BrokerDefinition, Placeholders};
+use crate::bench::certificate::Certificate;
 use crate::bench::child::ResourceUsage;
 use crate::exit::PreconditionError;
-use crate::load::access::ConnectionConfig;
-use crate::load::client::Client;
 use crate::process::{end_within, last_words};
 use crate::scratch::ScratchDir;
-use crate::security::certificate::Certificate;
 
 /// How often a starting broker is asked whether it is there.
 const READY_POLL: Duration = Duration::from_millis(5);
@@ -153,7 +153,7 @@ impl RunningBroker {
             // A Ctrl-C at the terminal is for us, and signals reach whatever it starts itself.
             .process_group(0);
         let begun = Instant::now();
-        let child = spawn_on(&crate::load::cpus::listed(&place.cores), &mut command)
+        let child = spawn_on(&load::cpus::listed(&place.cores), &mut command)
             .with_context(|| format!("cannot start {}", peer.title))?;
         let mut running = RunningBroker {
             peer: peer.clone(),
@@ -298,7 +298,7 @@ mod tests {
     }
 
     fn place(dir: &Path) -> BrokerEnvironment {
-        let cpu = crate::load::cpus::usable_cpus()[0].to_string();
+        let cpu = load::cpus::usable_cpus()[0].to_string();
         BrokerEnvironment {
             homes: dir.join("homes"),
             data: dir.join("data"),

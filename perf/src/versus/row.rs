@@ -5,6 +5,8 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::bail;
+use load::clock;
+use load::warm::WarmEnd;
 use serde_json::Value;
 
 use super::chain::{BrokerLoad, ChainedRow, RowChain};
@@ -18,8 +20,6 @@ use super::{figures, footprint, goals};
 use crate::bench::quantity::DurationArg;
 use crate::exit::PreconditionError;
 use crate::exit::sentence;
-use crate::load::clock;
-use crate::load::warm::WarmEnd;
 use crate::report::data::{GENERATOR_SHARE_MAX, WarmUpFacts};
 
 /// A slot that gives no report is tried this often.

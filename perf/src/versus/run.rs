@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use anyhow::Context;
+use load::clock;
 
 use super::VersusArgs;
 use super::chain::{Peers, chains};
@@ -16,12 +17,11 @@ use super::peer::BrokerDefinition;
 use super::process::{self, BrokerEnvironment};
 use super::suite::{Row, Suite};
 use super::{estimate, goals, table};
+use crate::bench::certificate::Certificate;
 use crate::bench::{self, quantity::DurationArg};
 use crate::exit;
-use crate::load::clock;
 use crate::report::identity;
 use crate::report::{calendar, folder, machine, page};
-use crate::security::certificate::Certificate;
 
 /// The description of our own broker.
 const OURS: &str = "ringlog";

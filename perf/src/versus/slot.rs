@@ -12,10 +12,10 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::suite::Rule;
+use crate::bench::certificate::Certificate;
 use crate::bench::quantity::{Bytes, DurationArg};
 use crate::bench::{Bench, generator_ceiling, workload};
 use crate::process::{end_within, last_words, signal};
-use crate::security::certificate::Certificate;
 
 /// How often it is asked whether to go on.
 const LOOK: Duration = Duration::from_millis(100);
@@ -135,7 +135,7 @@ impl Load<'_> {
         .arg("--out")
         .arg(out)
         // It is meant for the user's own brokers.
-        .env_remove(crate::security::CONFIG_VARIABLE)
+        .env_remove(client::security::CONFIG_VARIABLE)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(log)

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use perf::address::admin_address;
+use client::address::admin_address;
+use client::security::SecurityArgs;
 use perf::admin;
 use perf::color::{VerdictStyle, paint};
 use perf::report::calendar::utc;
-use perf::security::SecurityArgs;
 use serde::Deserialize;
 
 use super::output::{OutputArgs, print_json};

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use perf::load::client::{Client, ClientError, host_port};
-use perf::security::ClientProfile;
+use client::security::ClientProfile;
+use client::{Client, ClientError, host_port};
 use uuid::Uuid;
 use wire::{
     ApiKey, ErrorCode, describe_log_dirs, find_coordinator, list_offsets, metadata, unregister_broker,

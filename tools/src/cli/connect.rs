@@ -2,9 +2,9 @@
 
 use std::ffi::OsString;
 
-use perf::address::broker_address;
-use perf::security::profiles::ProfileStore;
-use perf::security::{ClientProfile, SecurityArgs};
+use client::address::broker_address;
+use client::security::profiles::ProfileStore;
+use client::security::{ClientProfile, SecurityArgs};
 
 use super::exit::UsageError;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use clap::Args;
-use perf::load::client::ClientError;
+use client::ClientError;
 use serde_json::json;
 use wire::{ErrorCode, elect_leaders};
 

@@ -1,7 +1,7 @@
 //! Exit codes: the lab's table, and the code of a broker that did not start.
 
+use client::ClientError;
 pub use perf::exit::{FAILED, INTERRUPTED, PRECONDITION, USAGE, UsageError};
-use perf::load::client::ClientError;
 use server::StartError;
 
 use crate::printable::printable;

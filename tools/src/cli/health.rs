@@ -1,9 +1,9 @@
 //! `ringlog health`: checks one broker through its admin endpoint, so that container images need no HTTP client.
 
 use clap::Args;
-use perf::address::admin_address;
+use client::address::admin_address;
+use client::security::SecurityArgs;
 use perf::admin;
-use perf::security::SecurityArgs;
 
 use super::exit;
 use super::output::{OutputArgs, print_json};

@@ -67,10 +67,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use client::security::{self, secrets};
 use metadata::config::topic as topic_settings;
 use perf::bench::BrokerSettingChecks;
 use perf::report::command::{self as report, ReportArgs};
-use perf::security::{self, secrets};
 use server::config::{Config, ConfigSources};
 use signal_hook::consts::SIGPIPE;
 use tracing_subscriber::EnvFilter;

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
-use perf::address::broker_address;
-use perf::security::profiles::{ProfileSettings, ProfileStore};
+use client::address::broker_address;
+use client::security::profiles::{ProfileSettings, ProfileStore};
 use serde_json::{Value, json};
 
 use super::debug::redact;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use perf::load::client::{Client, ClientError};
+use client::{Client, ClientError};
 use wire::{ApiKey, ErrorCode, describe_cluster, describe_quorum};
 
 use super::cluster::{BrokerInfo, Cluster, TopicInfo};

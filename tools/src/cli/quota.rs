@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
+use client::{Client, ClientError};
 use perf::bench::quantity::Bytes;
-use perf::load::client::{Client, ClientError};
 use serde_json::json;
 use wire::alter_client_quotas::{self, Op};
 use wire::describe_client_quotas::{self, Component, MATCH_ANY, MATCH_DEFAULT, MATCH_EXACT};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use perf::load::client::ClientError;
+use client::ClientError;
 use wire::{ApiKey, ErrorCode, alter_partition_reassignments as alter, list_partition_reassignments as list};
 
 use super::cluster::{Cluster, NamedPartition, refused};

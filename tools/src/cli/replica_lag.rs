@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use perf::load::clock::wall_ms;
+use load::clock::wall_ms;
 use perf::report::units;
 use serde_json::{Map, Value, json};
 use wire::{describe_log_dirs, list_offsets};

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
-use perf::security::secrets::as_typed;
+use client::security::secrets::as_typed;
 use rustix::process::{Signal, getpid, kill_process};
 use server::config::{Config, ConfigSources};
 

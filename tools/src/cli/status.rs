@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write;
 
+use client::ClientError;
 use perf::color::{VerdictStyle, paint};
-use perf::load::client::ClientError;
 use serde_json::{Value, json};
 
 use super::cluster::{BrokerInfo, Cluster, NamedPartition, PartitionInfo, TopicInfo};

@@ -3,8 +3,8 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use load::clock::wall_ms;
 use perf::bench::quantity::DurationArg;
-use perf::load::clock::wall_ms;
 use perf::report::calendar::{parse_unix_ms, utc};
 
 /// A moment in ms since the epoch: `2026-11-22T07:12:30`, `2026-11-22`, with `.123`, `Z` or `+01:00` behind, UTC unless it

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use base::record::{BatchHeader, Records, payload};
-use perf::load::client::ClientError;
+use client::ClientError;
 use wire::{ErrorCode, List, fetch};
 
 use super::cluster::{Cluster, NamedPartition, TopicInfo, by_leader};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
-use perf::load::client::ClientError;
+use client::ClientError;
 use serde_json::json;
 use wire::describe_producers::ProducerState;
 use wire::{

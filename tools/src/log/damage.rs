@@ -7,8 +7,8 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use perf::address::admin_address;
-use perf::security::SecurityArgs;
+use client::address::admin_address;
+use client::security::SecurityArgs;
 use serde_json::Value;
 
 use super::checkpoints::Checkpoints;

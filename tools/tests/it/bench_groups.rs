@@ -4,11 +4,10 @@ use std::fmt::Display;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use perf::load::check::DataCheckCounts;
-use perf::load::client::Client;
-use perf::load::group::leave;
-use perf::load::group::requests::MemberIdentity;
-use perf::load::plan::GroupProtocol;
+use client::Client;
+use client::group::requests::MemberIdentity;
+use client::group::{GroupProtocol, leave};
+use load::check::DataCheckCounts;
 use perf::report::events::EventKind;
 use perf::report::json::RunReport;
 use rustix::process::{Pid, Signal, kill_process};

@@ -36,7 +36,7 @@ fn a_broker_without_the_second_protocol_gets_the_first() {
     const SAFE_DOWNGRADE: i8 = 2;
     let broker = crate::harness::Broker::start(&[]);
     let address = broker.addr().to_string();
-    let mut client = perf::load::client::Client::connect(&address, &Default::default()).unwrap();
+    let mut client = client::Client::connect(&address, &Default::default()).unwrap();
     let update = FeatureUpdate {
         feature: "transaction.version",
         max_version_level: 1,

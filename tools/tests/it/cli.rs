@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::{CommandFactory, Parser};
-use perf::load::null::NullBroker;
+use load::null::NullBroker;
 use tools::cli::Cli;
 
 fn ringlog(args: &[&str], input: &str) -> Output {

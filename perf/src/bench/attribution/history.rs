@@ -1,9 +1,10 @@
 //! A broker's activity over a run, in bounded memory.
 
+use load::interval::INTERVALS_MAX;
+
 use super::activity::BrokerActivity;
 use super::reading::StageReading;
 use super::window::EvidenceWindow;
-use crate::load::interval::INTERVALS_MAX;
 use crate::report::container::BrokerContainer;
 
 /// Keeps spans shorter than the report's intervals, however long the run is.

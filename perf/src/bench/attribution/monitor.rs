@@ -4,16 +4,16 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use load::Phase;
+use load::clock::{CommonClock, now_ns};
+use load::interval::Interval;
+use load::plan::{Acks, Plan};
 
 use super::diagnosis::{LoadContext, diagnose};
 use super::history::BrokerHistory;
 use super::reading::{StageReading, StagesPage};
 use crate::admin::{AdminEndpoint, AdminStatus, BrokerIdentity};
 use crate::exit::sentence;
-use crate::load::Phase;
-use crate::load::clock::{CommonClock, now_ns};
-use crate::load::interval::Interval;
-use crate::load::plan::{Acks, Plan};
 use crate::report::attribution::{Attribution, LatencyPeak, worst};
 use crate::report::json::RunReport;
 

@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use load::plan::{Slice, WORKERS_MAX};
+
 use crate::bench::quantity::DurationArg;
-use crate::load::plan::{Slice, WORKERS_MAX};
 use crate::report::calendar;
 
 pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);

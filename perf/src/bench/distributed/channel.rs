@@ -7,10 +7,9 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
+use load::clock::now_ns;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use crate::load::clock::now_ns;
 
 /// An idle sender writes an empty line this often.
 const HEARTBEAT: Duration = Duration::from_millis(500);

@@ -4,13 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
+use load::clock::CommonClock;
+use load::plan::{Plan, Slice};
+use load::{LoadError, Outcome, PartialRun, Phase, Progress, ProgressMerger, SliceResult};
+
 use super::args::DistributedArgs;
 use super::protocol::{CoordinatorMessage, Job, WorkerError, WorkerMessage};
 use super::remote_worker::{LinkEvent, RemoteWorker};
 use super::results::WorkerSummary;
-use crate::load::clock::CommonClock;
-use crate::load::plan::{Plan, Slice};
-use crate::load::{self, LoadError, Outcome, PartialRun, Phase, Progress, ProgressMerger, SliceResult};
 use crate::report::generator::WorkerFacts;
 
 /// How often the stop flag and the timeouts are checked.

@@ -1,11 +1,11 @@
 //! A load with its workload file, driver file and defaults resolved, so that it means the same on every host.
 
 use clap::{Args, Command, FromArgMatches};
+use load::plan::Payload;
 use serde::{Deserialize, Serialize};
 
 use crate::bench::load_options::LoadOptions;
 use crate::bench::resolve::ResolvedLoad;
-use crate::load::plan::Payload;
 use crate::report::data::Origin;
 
 /// What all workers of a run have in common.

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use client::security::portable::{EmbeddedFile, PortableSettings};
+use load::plan::Slice;
+use load::{LoadError, Progress, SliceResult};
 use serde::{Deserialize, Serialize};
 
 use super::load_spec::LoadSpec;
 use crate::exit::{self, PreconditionError, UsageError};
-use crate::load::plan::Slice;
-use crate::load::{LoadError, Progress, SliceResult};
 use crate::report::data::MachineFingerprint;
-use crate::security::portable::{EmbeddedFile, PortableSettings};
 
 /// Everything that the workers need to run a load.
 #[derive(Clone, Serialize, Deserialize)]

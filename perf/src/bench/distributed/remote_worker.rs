@@ -4,6 +4,8 @@ use std::io::{self, Read};
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
+use load::clock::{CommonClock, now_ns};
+
 use super::args::DistributedArgs;
 use super::channel::{Liveness, MessageReader, spawn_writer};
 use super::clock_sync::{ClockOffset, ClockSync};
@@ -11,7 +13,6 @@ use super::protocol::{CoordinatorMessage, WorkerError, WorkerMessage};
 use super::ssh::SshProcess;
 use crate::bench::quantity::DurationArg;
 use crate::exit;
-use crate::load::clock::{CommonClock, now_ns};
 use crate::report::identity::build;
 
 /// The time between clock probes once the offset is known.

@@ -4,10 +4,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use load::SliceResult;
 use serde::{Deserialize, Serialize};
 
 use super::load_spec::LoadSpec;
-use crate::load::SliceResult;
 use crate::report::folder;
 use crate::report::generator::WorkerFacts;
 use crate::report::json::RunReport;

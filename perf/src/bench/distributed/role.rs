@@ -5,6 +5,10 @@ use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
+use client::security::portable::{EmbeddedFile, PortableSettings};
+use load::plan::{Payload, Plan, Slice, Worker};
+use load::{Outcome, Progress};
+
 use super::coordinator::Coordinator;
 use super::load_spec::LoadSpec;
 use super::protocol::Job;
@@ -12,14 +16,11 @@ use super::results::{self, WorkerFile, WorkerSummary};
 use crate::bench::BenchArgs;
 use crate::bench::resolve::ResolvedLoad;
 use crate::exit::UsageError;
-use crate::load::plan::{Payload, Plan, Slice, Worker};
-use crate::load::{self, Outcome, Progress};
 use crate::report::data::Origin;
 use crate::report::generator::WorkerFacts;
 use crate::report::identity::build;
 use crate::report::json::RunReport;
 use crate::report::{Run, folder};
-use crate::security::portable::{EmbeddedFile, PortableSettings};
 
 /// This process's part in a benchmark.
 #[derive(Debug)]

@@ -6,11 +6,12 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use std::{io, thread};
 
+use load::clock::{CommonClock, now_ns};
+
 use super::args::TIMEOUT_DEFAULT;
 use super::channel::{Liveness, MessageReader, spawn_writer};
 use super::protocol::{CoordinatorMessage, Job, WorkerMessage};
 use crate::exit;
-use crate::load::clock::{CommonClock, now_ns};
 
 const SILENCE_POLL: Duration = Duration::from_millis(250);
 

@@ -9,11 +9,11 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use client::security::secrets::redacted;
 
 use crate::bench::quantity::DurationArg;
 use crate::report::faults::{FaultCommand, FaultEffect};
 use crate::report::{folder, terminal};
-use crate::security::secrets::redacted;
 
 /// The value of `--at`.
 #[derive(Clone, Debug, PartialEq, Eq)]

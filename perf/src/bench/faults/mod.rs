@@ -15,12 +15,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::ensure;
+use load::plan::Plan;
+use load::{Phase, Progress};
 
 use super::quantity::DurationArg;
 use super::slo::Slo;
 use crate::exit::UsageError;
-use crate::load::plan::Plan;
-use crate::load::{Phase, Progress};
 use crate::report::faults::{FaultCommand, Faults};
 use crate::report::json::RunReport;
 use command::CommandRun;

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use load::interval::Interval;
 
-use crate::load::interval::Interval;
 use crate::report::faults::{FaultEffect, FaultPeriod, NormalRange};
 
 /// How many of the intervals before the first command define the normal range.
@@ -178,8 +178,9 @@ impl RecoveryTracker {
 
 #[cfg(test)]
 mod tests {
+    use load::interval::{Counts, LatencyKind};
+
     use super::*;
-    use crate::load::interval::{Counts, LatencyKind};
 
     /// Plays one character per second: `.` is normal, `s` slow, `0` a full stall, `2` a stall of one broker in three, `c` a
     /// stall of the consumers, and `L` has records that waited for 15 s. Commands are `(start, exit)` in seconds.

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::bail;
+use client::security::displayed_name;
 
 use crate::bench::load_options::LoadOptions;
 use crate::bench::properties::{self, Client};
-use crate::security::displayed_name;
 
 /// The names and values in a block of properties.
 pub(super) fn read(text: &str) -> Vec<(String, String)> {

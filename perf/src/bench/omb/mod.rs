@@ -21,14 +21,14 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use base::record::Codec;
+use load::plan::{Arrivals, KeySpread, Mode, StartAt, TransactionSize};
+use load::stamp::STAMP_BYTES;
 use serde::Deserialize;
 use yaml::parse;
 
 use super::load_options::{GroupProtocolArg, LoadOptions};
 use super::quantity::{Bytes, DurationArg, Fraction, SettingArg, SizeRange, TransactionSizeArg};
 use super::topic_profile::TopicProfileArg;
-use crate::load::plan::{Arrivals, KeySpread, Mode, StartAt, TransactionSize};
-use crate::load::stamp::STAMP_BYTES;
 use crate::text;
 
 /// The longest file that is read.

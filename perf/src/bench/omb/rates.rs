@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
+use load::plan::Stage;
 
 use crate::bench::quantity::RatePlan;
-use crate::load::plan::Stage;
 
 /// Keeps the rate within 5 % of a ramp's height, and the plan short enough to print.
 pub(super) const RAMP_STEPS: u32 = 10;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
+use load::stamp::STAMP_BYTES;
 
 use crate::bench::quantity::RecordSizes;
-use crate::load::stamp::STAMP_BYTES;
 
 /// OMB sends the midpoint of each range. Also returns whether one was raised to the smallest size with a data check.
 pub(super) fn record_sizes(weights: &BTreeMap<String, u32>) -> anyhow::Result<(RecordSizes, bool)> {

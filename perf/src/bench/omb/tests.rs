@@ -1,8 +1,10 @@
 //! Tests of the translation of workload and driver files.
 
+use client::group::GroupProtocol;
+use load::plan::{Acks, Pace, Plan};
+
 use super::*;
 use crate::bench::resolve::settle;
-use crate::load::plan::{Acks, GroupProtocol, Pace, Plan};
 
 fn file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/omb").join(name)

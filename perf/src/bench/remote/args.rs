@@ -4,7 +4,7 @@ use std::fmt;
 use std::num::NonZeroU16;
 use std::str::FromStr;
 
-use crate::address::admin_address;
+use client::address::admin_address;
 
 /// Options for observing `--brokers`.
 #[derive(clap::Args, Clone, Debug, Default)]

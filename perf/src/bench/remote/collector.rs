@@ -5,6 +5,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Context;
+use client::Client;
+use client::access::ConnectionConfig;
+use client::security::SecurityArgs;
 
 use super::args::{AdminOverride, RemoteArgs};
 use super::sampler::{BrokerSampler, no_metrics};
@@ -13,10 +16,7 @@ use super::{configs, discovery};
 use crate::admin::{AdminEndpoint, BrokerIdentity};
 use crate::bench::attribution::StagePollers;
 use crate::exit::sentence;
-use crate::load::access::ConnectionConfig;
-use crate::load::client::Client;
 use crate::report::remote::{RemoteBroker, TopicDurability};
-use crate::security::SecurityArgs;
 
 /// Readings during the measurement serve partial reports and brokers that fail. Each wakes the broker's cores, so they
 /// are about as rare as Prometheus scrapes.

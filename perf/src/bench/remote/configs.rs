@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use anyhow::ensure;
+use client::{Client, host_port};
 use wire::describe_configs::{self, RESOURCE_TOPIC};
 use wire::metadata;
 
-use crate::load::client::{Client, host_port};
 use crate::report::remote::{RemoteBroker, TopicDurability};
 
 /// Topics per request, which keeps responses small.

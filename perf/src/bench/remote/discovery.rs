@@ -3,13 +3,13 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 use anyhow::{Context, bail, ensure};
+use client::Client;
+use client::access::ConnectionConfig;
+use client::address::HTTPS;
 use wire::describe_configs::RESOURCE_BROKER;
 
 use super::args::AdminOverride;
 use super::configs;
-use crate::address::HTTPS;
-use crate::load::access::ConnectionConfig;
-use crate::load::client::Client;
 use crate::report::remote::RemoteBroker;
 
 const LISTEN: &str = "admin.listen";

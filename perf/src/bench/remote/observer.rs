@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use load::plan::Plan;
+
 use super::collector::Collector;
 use super::state::{SharedObservations, Window};
 use crate::bench::BenchArgs;
 use crate::bench::attribution::StagePollers;
-use crate::load::plan::Plan;
 use crate::report::backlog::JournalBacklog;
 use crate::report::data::{BrokerFacts, DurabilityMode};
 use crate::report::json::RunReport;

@@ -11,9 +11,9 @@
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use load::interval::LatencyKind;
+use load::recorder::Measurements;
 
-use crate::load::interval::LatencyKind;
-use crate::load::recorder::Measurements;
 use crate::report::quantile::value_ns;
 
 /// How far the measured percentile may be from what arithmetic demands.
@@ -89,8 +89,9 @@ pub(super) fn elsewhere_max_us(measured: &Measurements) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use load::recorder::Recorder;
+
     use super::*;
-    use crate::load::recorder::Recorder;
 
     /// The p99 row of a minute with one record per millisecond, in which the broker stops for `stop_ms`. A stop of one second
     /// is expected.

@@ -13,6 +13,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use hdrhistogram::Histogram;
+use load::cpus::usable_cpus;
+use load::interval::LatencyKind;
+use load::plan::{Arrivals, Mode};
+use load::{Outcome, Phase};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::child::BrokerProcess;
@@ -21,10 +25,6 @@ use super::quantity::{Bytes, DurationArg, SizeRange};
 use super::{disk, resolve};
 use crate::default_dirs;
 use crate::exit;
-use crate::load::cpus::usable_cpus;
-use crate::load::interval::LatencyKind;
-use crate::load::plan::{Arrivals, Mode};
-use crate::load::{self, Outcome, Phase};
 use crate::report::units;
 use crate::scratch::ScratchDir;
 use arithmetic::{Row, TOLERANCE, demanded, elsewhere_max_us};

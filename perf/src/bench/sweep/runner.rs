@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use load::CALIBRATION;
+use load::clock::wall_ms;
+use load::plan::Pace;
 
 use super::{bisection, text};
 use crate::bench::limit::LatencyLimit;
@@ -12,9 +15,6 @@ use crate::bench::run::exit_code;
 use crate::bench::session::BenchSession;
 use crate::bench::{BenchArgs, describe};
 use crate::exit;
-use crate::load::CALIBRATION;
-use crate::load::clock::wall_ms;
-use crate::load::plan::Pace;
 use crate::report::curve::{self, CurveDocument, CurveLimit, CurvePoint, LimitingFactor};
 use crate::report::terminal;
 

@@ -3,6 +3,8 @@
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
+use load::interval::coarsened;
+
 use super::facts::shortened;
 use super::heatmap::{HeatScale, heatmap};
 use super::html::{address, escaped, figure};
@@ -17,7 +19,6 @@ use crate::compare::source::Source;
 use crate::compare::stats::Finding;
 use crate::compare::text;
 use crate::compare::verdict::{ComparisonDocument, SideDocument};
-use crate::load::interval::coarsened;
 use crate::report::Run;
 use crate::report::data::{Interval, OPERATIONS, SamplesOf};
 use crate::report::identity;

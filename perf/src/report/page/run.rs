@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use load::interval::coarsened;
+
 use super::attribution::{containers, worst_intervals};
 use super::curve::{Series, percentile_curve};
 use super::heatmap::{HeatScale, heatmap};
@@ -11,7 +13,6 @@ use super::{
     breakdown, cluster, disk, distribution, events, facts, faults, floors, generator, groups, header,
     profile, remote, shell, stages, timeline, transactions, warm,
 };
-use crate::load::interval::coarsened;
 use crate::report::Run;
 use crate::report::data::{Interval, LatencySet, SamplesOf};
 use crate::report::json::{Percentiles, RunReport};

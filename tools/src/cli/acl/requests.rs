@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use perf::load::client::{Client, ClientError};
+use client::{Client, ClientError};
 use wire::{create_acls, delete_acls, describe_acls};
 
 use super::entry::AclEntry;

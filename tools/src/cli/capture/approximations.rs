@@ -1,7 +1,7 @@
 //! Lists how a replay differs from the captured load.
 
-use perf::load::plan::PARTITIONS_MAX;
-use perf::load::stamp::STAMP_BYTES;
+use load::plan::PARTITIONS_MAX;
+use load::stamp::STAMP_BYTES;
 use perf::report::units::{counted, percent, significant};
 
 use super::activity::{Notes, Observation};

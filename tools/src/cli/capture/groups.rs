@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use perf::load::client::ClientError;
+use client::ClientError;
 
 use super::activity::{ActiveGroup, Observation};
 use crate::cli::cluster::Cluster;

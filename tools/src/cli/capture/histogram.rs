@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use perf::load::plan::{Sizes, WeightedSize};
-use perf::load::profile::Distribution;
+use load::plan::{Sizes, WeightedSize};
+use load::profile::Distribution;
 
 /// Smaller values get a class each, because rounding would shift their mean by several percent.
 const EXACT_BELOW: usize = 8;

@@ -3,9 +3,9 @@
 use std::iter::Sum;
 
 use base::record::Codec;
-use perf::load::compressibility::BatchShape;
-use perf::load::plan::{PARTITIONS_MAX, Sizes, TRANSACTION_TIME_MAX};
-use perf::load::profile::{Distribution, TopicProfile};
+use load::compressibility::BatchShape;
+use load::plan::{PARTITIONS_MAX, Sizes, TRANSACTION_TIME_MAX};
+use load::profile::{Distribution, TopicProfile};
 
 use super::activity::{Observation, TopicActivity};
 use super::sample::{PROBE_CODEC, PRODUCERS_MAX, Sample};

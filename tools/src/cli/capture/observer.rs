@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use client::ClientError;
 use perf::exit::PreconditionError;
-use perf::load::client::ClientError;
 use wire::{ErrorCode, List, describe_configs, fetch, list_offsets};
 
 use super::activity::{Observation, SampleRange};

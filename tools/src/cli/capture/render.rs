@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use load::plan::Sizes;
+use load::profile::Distribution;
 use perf::bench::quantity::{CodecArg, SizeRange};
-use perf::load::plan::Sizes;
-use perf::load::profile::Distribution;
 use perf::report::{calendar, units};
 use serde_json::{Value, json};
 
@@ -54,7 +54,7 @@ pub(super) fn file(seen: &Observation, workload: &Workload<'_>, notes: &[String]
     ];
     lines.extend(notes.iter().map(|note| format!("# - {note}")));
     lines.extend([
-        format!("\nabout = \"Captured on {}\"", calendar::utc(perf::load::clock::wall_ms() as u64)),
+        format!("\nabout = \"Captured on {}\"", calendar::utc(load::clock::wall_ms() as u64)),
         format!("rate = {}", number(workload.total.records)),
         format!("replication-factor = {}", workload.replicas),
         format!(

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use base::record::{BatchHeader, Codec, Deflater, HEADER_BYTES, Inflater, MAGIC, Record, Records};
-use perf::load::stamp::STAMP_BYTES;
+use load::stamp::STAMP_BYTES;
 
 use super::histogram::Histogram;
 

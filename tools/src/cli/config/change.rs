@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use perf::load::client::ClientError;
+use client::ClientError;
 use wire::describe_configs::RESOURCE_BROKER;
 use wire::incremental_alter_configs::{
     self, OPERATION_APPEND, OPERATION_DELETE, OPERATION_SET, OPERATION_SUBTRACT,

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use perf::load::client::ClientError;
+use client::ClientError;
 use wire::describe_configs::{
     self, RESOURCE_BROKER, RESOURCE_GROUP, RESOURCE_TOPIC, SOURCE_DEFAULT, SOURCE_DYNAMIC_BROKER,
     SOURCE_DYNAMIC_DEFAULT_BROKER, SOURCE_GROUP, SOURCE_STATIC_BROKER, SOURCE_TOPIC,

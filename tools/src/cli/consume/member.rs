@@ -9,10 +9,10 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use perf::load::client::{CALL_TIMEOUT, ClientError};
-use perf::load::group::assignment::{AssignedPartitions, decode_assignment, encode_assignment};
-use perf::load::group::range_assignor::{MemberSubscription, assign};
-use perf::load::group::requests::{MemberIdentity, commit_error};
+use client::group::assignment::{AssignedPartitions, decode_assignment, encode_assignment};
+use client::group::range_assignor::{MemberSubscription, assign};
+use client::group::requests::{MemberIdentity, commit_error};
+use client::{CALL_TIMEOUT, ClientError};
 use wire::stored::consumer_protocol::subscription_bytes;
 use wire::{ErrorCode, heartbeat, join_group, leave_group, offset_commit, sync_group};
 

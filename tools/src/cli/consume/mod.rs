@@ -24,8 +24,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
-use perf::load::group::assignment::AssignedPartitions;
-use perf::load::share::AcknowledgeType;
+use client::group::assignment::AssignedPartitions;
+use client::share::AcknowledgeType;
 
 use self::member::Member;
 use self::reader::{Cursor, Reader};

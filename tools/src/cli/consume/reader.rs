@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use base::record::{BatchHeader, EndMarker, HEADER_BYTES, Records, payload};
-use perf::load::client::ClientError;
+use client::ClientError;
 use wire::list_offsets::EARLIEST;
 use wire::{ErrorCode, List, fetch};
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use base::record::Record;
-use perf::load::client::ClientError;
-use perf::load::share::{
+use client::ClientError;
+use client::share::{
     AcknowledgeType, Acknowledgements, PartitionId, ShareMembership, ShareSession, for_each_acquired,
     is_transient, leave, require_support,
 };

@@ -1,7 +1,7 @@
 //! Where a share group starts, and whether it has reached the end.
 
-use perf::load::client::ClientError;
-use perf::load::share::offsets::{GroupProgress, progress, progress_request, set_start_offsets};
+use client::ClientError;
+use client::share::offsets::{GroupProgress, progress, progress_request, set_start_offsets};
 use wire::ErrorCode;
 use wire::describe_configs::{RESOURCE_GROUP, SOURCE_GROUP};
 

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use perf::load::client::ClientError;
+use client::ClientError;
 use wire::list_offsets::{EARLIEST, LATEST};
 
 use super::reader::Cursor;

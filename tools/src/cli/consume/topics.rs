@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use perf::load::client::ClientError;
+use client::ClientError;
 use wire::ErrorCode;
 
 use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused};

@@ -17,7 +17,7 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
-use perf::address::admin_address;
+use client::address::admin_address;
 
 use self::bundle::Bundle;
 use self::redact::Redactor;

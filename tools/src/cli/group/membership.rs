@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use perf::load::client::{Client, ClientError};
-use perf::load::group::assignment::{AssignedPartitions, decode_assignment};
+use client::group::assignment::{AssignedPartitions, decode_assignment};
+use client::{Client, ClientError};
 use wire::streams_group_describe::{Subtopology, TaskIds};
 use wire::{
     ApiKey, ErrorCode, consumer_group_describe, describe_groups, share_group_describe, streams_group_describe,

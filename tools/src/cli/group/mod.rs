@@ -21,7 +21,7 @@ pub(super) mod view;
 use std::str::FromStr;
 
 use clap::{Args, Subcommand};
-use perf::load::client::ClientError;
+use client::ClientError;
 use serde_json::json;
 use wire::{ErrorCode, delete_groups, list_groups};
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::{ArgGroup, Args};
-use perf::load::share::offsets::set_start_offsets;
+use client::share::offsets::set_start_offsets;
 use serde_json::json;
 use wire::list_offsets::{EARLIEST, LATEST};
 use wire::{ErrorCode, offset_commit};

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use perf::load::client::ClientError;
-use perf::load::clock::wall_ms;
-use perf::load::group::requests::{OFFSET_FETCH_BY_NAME, committed_offsets, offset_fetch_request};
-use perf::load::share::offsets::{progress, progress_request};
+use client::ClientError;
+use client::group::requests::{OFFSET_FETCH_BY_NAME, committed_offsets, offset_fetch_request};
+use client::share::offsets::{progress, progress_request};
+use load::clock::wall_ms;
 use wire::{ErrorCode, offset_fetch};
 
 use super::membership::{self, Member, Membership, SHARE};

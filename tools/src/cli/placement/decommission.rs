@@ -159,7 +159,7 @@ pub(super) fn cordon(cluster: &mut Cluster, node: i32, changes: &[ConfigChange])
         if cluster.members.contains_key(&node) { apply(cluster, &broker, changes, false) } else { Ok(()) }
     });
     match altered {
-        Err(perf::load::client::ClientError::Refused {
+        Err(client::ClientError::Refused {
             code: ErrorCode::InvalidConfig | ErrorCode::InvalidRequest,
             ..
         }) => Ok(()),

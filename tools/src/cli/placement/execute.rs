@@ -6,8 +6,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use base::NodeId;
+use client::ClientError;
 use cluster::controller::balance::{PartitionMove, steps};
-use perf::load::client::ClientError;
 use perf::report::units;
 
 use super::survey::ClusterSurvey;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 
 use anyhow::{bail, ensure};
-use perf::load::client::ClientError;
+use client::ClientError;
 use wire::{alter_replica_log_dirs as alter, describe_log_dirs as describe};
 
 use super::execute::{LOOK_EVERY, PlanOutcome, patiently};

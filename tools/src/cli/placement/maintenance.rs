@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
-use perf::load::client::ClientError;
+use client::ClientError;
 use serde::Serialize;
 use wire::describe_configs::RESOURCE_BROKER;
 

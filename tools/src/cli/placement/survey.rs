@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, HashMap};
 
 use base::NodeId;
+use client::ClientError;
 use cluster::controller::balance::{
     BrokerAvailability, PlannerBroker, PlannerPartition, RebalancePlan, plan, plan_decommission,
     spread_leaders, spread_replicas, usable_capacity,
 };
-use perf::load::client::ClientError;
 use wire::{ApiKey, describe_log_dirs};
 
 use crate::cli::cluster::{Cluster, NamedPartition, PartitionInfo, refused};

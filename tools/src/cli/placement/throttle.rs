@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use perf::load::client::ClientError;
+use client::ClientError;
 use wire::ErrorCode;
 use wire::describe_configs::{RESOURCE_BROKER, RESOURCE_TOPIC};
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use perf::load::client::ClientError;
+use client::ClientError;
 use uuid::Uuid;
 use wire::{ApiKey, ErrorCode, add_raft_voter, describe_quorum, remove_raft_voter};
 

@@ -19,9 +19,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::{Args, ValueEnum};
+use client::setup::{ask_for_topic, await_topic};
 use encoding_rs::Encoding;
 use perf::bench::quantity::{AcksArg, CodecArg};
-use perf::load::setup::{ask_for_topic, await_topic};
 use perf::text::TextDecoder;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, STANDARD, STANDARD_NO_PAD, URL_SAFE, URL_SAFE_NO_PAD};
-use perf::load::clock::wall_ms;
+use load::clock::wall_ms;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use base::record::{BatchBuilder, HEADER_BYTES};
 use base::{ProducerEpoch, ProducerId};
-use perf::load::client::ClientError;
-use perf::load::plan::Acks;
-use perf::load::setup::{producer_identity, topic_configs};
+use client::ClientError;
+use client::setup::{producer_identity, topic_configs};
+use load::plan::Acks;
 use wire::{ApiKey, ErrorCode, List, Records, end_txn, find_coordinator, init_producer_id, produce};
 
 use super::ProduceArgs;

@@ -11,8 +11,8 @@ mod offsets;
 mod replicas;
 
 use clap::{Args, Subcommand};
-use perf::load::client::ClientError;
-use perf::load::setup::{create_topic, delete_topic};
+use client::ClientError;
+use client::setup::{create_topic, delete_topic};
 use perf::report::units;
 use serde_json::json;
 use wire::ErrorCode;

@@ -42,7 +42,7 @@ fn batch(codec: Codec, records: u64) -> Vec<u8> {
         let id = record.wrapping_mul(0x9E37_79B9_7F4A_7C15);
         let value =
             format!(r#"{{"customer": "secret-{id:x}", "status": "confirmed", "total": {}}}"#, id % 9973);
-        builder.push(perf::load::clock::wall_ms(), Some(b"secret-key"), Some(value.as_bytes()), &[]);
+        builder.push(load::clock::wall_ms(), Some(b"secret-key"), Some(value.as_bytes()), &[]);
     }
     builder.finish()
 }

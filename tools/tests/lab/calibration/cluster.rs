@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use base::record::BatchHeader;
-use perf::load::null::NullBroker;
+use load::null::NullBroker;
 use wire::{
     ApiKey, ErrorCode, List, Message, Reader, Records, RequestHeader, ResponseHeader, Writer, fetch,
     metadata, produce,

@@ -1,0 +1,423 @@
+//! Blocking calls, one at a time: what happens before and after a load, and what the `topic`,
+//! `produce` and `consume` commands are made of.
+
+use std::collections::HashMap;
+use std::io::{self, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+use wire::{
+    ApiKey, DecodeError, ErrorCode, Message, Reader, RequestHeader, ResponseHeader, Writer, api_versions,
+    sasl_handshake,
+};
+
+use super::access::{CLIENT_ID, ConnectionConfig};
+use super::login::{self, HANDSHAKE_VERSION, SaslSession};
+use super::stream::{Stream, is_hang_up, objection};
+
+/// How long a connection may take to open.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How a record of TLS begins that is an alert: what such a port answers to plain text.
+const TLS_ALERT: [u8; 2] = [0x15, 0x03];
+
+/// What a client in plain text is told at such a port.
+const USE_TLS: &str = "use --command-config FILE, or -X security.protocol=SSL or SASL_SSL";
+
+/// How long one call may take.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The largest response of a call; a fetch asks for far less.
+const RESPONSE_BYTES_MAX: usize = 160 << 20;
+
+/// Why a call failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    /// No connection.
+    #[error("cannot connect to {address}: {source}")]
+    Connect {
+        /// Where to.
+        address: String,
+        /// Why not.
+        source: io::Error,
+    },
+    /// The broker is there, but TLS or the login failed: trying again does not help.
+    #[error("cannot establish a session with {address}: {reason}")]
+    Access {
+        /// Where.
+        address: String,
+        /// Why not, with the way out.
+        reason: String,
+    },
+    /// The connection ended, or nothing came within [`CALL_TIMEOUT`].
+    #[error("no {api:?} response from {address}: {source}")]
+    Io {
+        /// Who.
+        address: String,
+        /// What was asked.
+        api: ApiKey,
+        /// Why not.
+        source: io::Error,
+    },
+    /// The answer is not what the protocol says.
+    #[error("cannot decode the {api:?} response from {address}: {source}")]
+    Decode {
+        /// Who.
+        address: String,
+        /// What was asked.
+        api: ApiKey,
+        /// What is wrong.
+        source: DecodeError,
+    },
+    /// Both sides speak the API, but no common version of it.
+    #[error("{address} and this client have no {api:?} version in common")]
+    NoCommonVersion {
+        /// Who.
+        address: String,
+        /// The API.
+        api: ApiKey,
+    },
+    /// The broker said no.
+    #[error("{what}: {}{}", code.name(), detail.as_deref().map(|d| format!(" ({d})")).unwrap_or_default())]
+    Refused {
+        /// What was asked, in words.
+        what: String,
+        /// Its error code.
+        code: ErrorCode,
+        /// Its text.
+        detail: Option<String>,
+    },
+}
+
+impl ClientError {
+    /// Whether there was no broker to talk to, rather than one that said no.
+    #[must_use]
+    pub fn is_connection(&self) -> bool {
+        matches!(self, ClientError::Connect { .. } | ClientError::Io { .. })
+    }
+}
+
+/// The versions that a broker and this build both speak.
+#[derive(Clone, Debug, Default)]
+pub struct Versions {
+    apis: HashMap<ApiKey, i16>,
+    /// The cluster's `transaction.version`; 0 if it tells none.
+    pub transactions: i16,
+}
+
+impl Versions {
+    /// The highest common version of `api`.
+    #[must_use]
+    pub fn of(&self, api: ApiKey) -> Option<i16> {
+        self.apis.get(&api).copied()
+    }
+}
+
+/// A blocking connection to one broker.
+#[derive(Debug)]
+pub struct Client {
+    stream: Stream,
+    access: ConnectionConfig,
+    session: Option<SaslSession>,
+    /// Whether more than ApiVersions was answered, which needs no login.
+    is_admitted: bool,
+    address: String,
+    versions: Versions,
+    correlation_id: i32,
+    out: Writer,
+    inbox: Vec<u8>,
+}
+
+/// Connects to the first address of `HOST:PORT` that takes a connection: `localhost` is one of IPv6 and one of IPv4, and a
+/// broker may listen on one of them.
+///
+/// # Errors
+/// What the last address said.
+pub fn connect(address: &str, patience: Duration) -> io::Result<TcpStream> {
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name did not resolve to an address");
+    for at in address.to_socket_addrs()? {
+        match TcpStream::connect_timeout(&at, patience) {
+            Ok(stream) => return Ok(stream),
+            Err(e) => last = e,
+        }
+    }
+    Err(last)
+}
+
+/// A connection that blocks, its TLS handshake done.
+pub(super) fn open(address: &str, access: &ConnectionConfig) -> Result<Stream, ClientError> {
+    let fail = |source| ClientError::Connect { address: address.to_string(), source };
+    let tcp = connect(address, CONNECT_TIMEOUT).map_err(fail)?;
+    tcp.set_nodelay(true).map_err(fail)?;
+    tcp.set_read_timeout(Some(CALL_TIMEOUT)).map_err(fail)?;
+    tcp.set_write_timeout(Some(CALL_TIMEOUT)).map_err(fail)?;
+    let Some(config) = &access.tls else { return Ok(Stream::Plain(tcp)) };
+    Stream::tls(tcp, config.clone(), address).map_err(|error| match objection(&error) {
+        Some(reason) => ClientError::Access { address: address.to_string(), reason },
+        // A broker that is stopping does the same, so this is worth another try.
+        None if is_hang_up(&error) => fail(io::Error::new(
+            error.kind(),
+            "the broker closed the connection during the TLS handshake; check whether this is a \
+             plaintext listener",
+        )),
+        None => fail(error),
+    })
+}
+
+/// Where a broker is, by what metadata tells. An IPv6 address stands in brackets, or nobody could tell its port.
+pub fn host_port(host: &str, port: i32) -> String {
+    if host.contains(':') && !host.starts_with('[') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
+}
+
+impl Client {
+    /// Connects, asks what the broker speaks, and logs in.
+    ///
+    /// # Errors
+    /// The connection failed, or TLS or authentication failed ([`ClientError::Access`]).
+    pub fn connect(address: &str, access: &ConnectionConfig) -> Result<Client, ClientError> {
+        let mut client = Client {
+            stream: open(address, access)?,
+            access: access.clone(),
+            session: None,
+            is_admitted: false,
+            address: address.to_string(),
+            versions: Versions::default(),
+            correlation_id: 0,
+            out: Writer::new(),
+            inbox: Vec::new(),
+        };
+        client.learn_versions()?;
+        if let Some(sasl) = &access.sasl {
+            let version = client.common(ApiKey::SaslAuthenticate)?;
+            client.session = Some(SaslSession::new(sasl.clone(), access.client_id(), version));
+            client.log_in_if_due()?;
+        }
+        Ok(client)
+    }
+
+    /// Connects to the first of `addresses` that answers.
+    pub fn connect_any(addresses: &[String], access: &ConnectionConfig) -> Result<Client, ClientError> {
+        let mut last = None;
+        for address in addresses {
+            match Client::connect(address, access) {
+                Ok(client) => return Ok(client),
+                // A refusal says more than the next broker's silence.
+                Err(_) if matches!(last, Some(ClientError::Access { .. })) => {}
+                Err(e) => last = Some(e),
+            }
+        }
+        if let Some(ClientError::Connect { address, .. }) = &mut last {
+            *address = addresses.join(", ");
+        }
+        Err(last.unwrap_or_else(|| ClientError::Connect {
+            address: "no address".to_string(),
+            source: io::Error::new(
+                io::ErrorKind::InvalidInput,
+                "no broker was specified; use --brokers HOST:PORT",
+            ),
+        }))
+    }
+
+    /// What both sides speak.
+    #[must_use]
+    pub fn versions(&self) -> &Versions {
+        &self.versions
+    }
+
+    /// The address that it is connected to.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// The connection and its login, for who goes on without blocking.
+    pub fn into_parts(self) -> (Stream, Option<SaslSession>) {
+        (self.stream, self.session)
+    }
+
+    fn log_in_if_due(&mut self) -> Result<(), ClientError> {
+        let Some(session) = self.session.as_mut().filter(|session| session.is_due()) else { return Ok(()) };
+        let mut next = Some(session.begin());
+        while let Some(frame) = next {
+            if let Err(error) = exchange(&mut self.stream, &frame, login::CORRELATION_ID, &mut self.inbox) {
+                return Err(self.explain(ApiKey::SaslAuthenticate, error));
+            }
+            let refused = |reason| ClientError::Access { address: self.address.clone(), reason };
+            next = session.step(&self.inbox).map_err(|error| refused(error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// Why a call got no answer. Brokers hang up without a word on a client that lacks TLS or a login.
+    fn explain(&self, api: ApiKey, mut source: io::Error) -> ClientError {
+        let address = self.address.clone();
+        if let Some(reason) = objection(&source) {
+            return ClientError::Access { address, reason };
+        }
+        if is_hang_up(&source) && api == ApiKey::ApiVersions {
+            let guess = match self.access.tls {
+                None => format!("the broker closed the connection; if this listener uses TLS, {USE_TLS}"),
+                Some(_) => {
+                    "the broker closed the connection; it may require a trusted client certificate".to_owned()
+                }
+            };
+            source = io::Error::new(source.kind(), guess);
+        } else if is_hang_up(&source)
+            && !self.is_admitted
+            && self.session.is_none()
+            && api != ApiKey::SaslHandshake
+            && let Some(mechanisms) = self.mechanisms()
+        {
+            let reason = format!(
+                "the broker requires SASL authentication with {mechanisms}; use --command-config FILE, \
+                 or -X sasl.mechanism, -X user and -X pass"
+            );
+            return ClientError::Access { address, reason };
+        } else if source.kind() == io::ErrorKind::UnexpectedEof {
+            // The standard library's text, "failed to fill whole buffer", does not name the cause.
+            source = io::Error::new(source.kind(), "the broker closed the connection");
+        }
+        ClientError::Io { address, api, source }
+    }
+
+    /// The mechanisms of this port, if it wants a login: it lists them for who asks for one that it has not.
+    fn mechanisms(&self) -> Option<String> {
+        self.versions.of(ApiKey::SaslHandshake)?;
+        let mut client = Client::connect(&self.address, &self.access).ok()?;
+        let request = sasl_handshake::Request { mechanism: "NONE" };
+        let answer: sasl_handshake::Response<'_> = client.call_up_to(HANDSHAKE_VERSION, &request).ok()?;
+        (answer.error_code == ErrorCode::UnsupportedSaslMechanism).then(|| answer.mechanisms.join(" or "))
+    }
+
+    fn learn_versions(&mut self) -> Result<(), ClientError> {
+        let request = api_versions::Request {
+            client_software_name: CLIENT_ID.into(),
+            client_software_version: env!("CARGO_PKG_VERSION").into(),
+            ..api_versions::Request::default()
+        };
+        let mut version = 3;
+        loop {
+            let answer: api_versions::Response<'_> = match self.call_at(version, &request) {
+                // A broker that knows less answers in version 0, which a reader of version 3 cannot read.
+                Err(ClientError::Decode { .. }) if version > 0 => {
+                    version = 0;
+                    continue;
+                }
+                answer => answer?,
+            };
+            if answer.error_code == ErrorCode::UnsupportedVersion && version > 0 {
+                version = 0;
+                continue;
+            }
+            let common = ApiKey::ALL.iter().filter_map(|key| Some((*key, answer.highest_common(*key)?)));
+            let feature =
+                answer.finalized_features.iter().find(|feature| feature.name == "transaction.version");
+            let versions = Versions {
+                apis: common.collect(),
+                transactions: feature.map_or(0, |feature| feature.max_version_level),
+            };
+            self.versions = versions;
+            return Ok(());
+        }
+    }
+
+    /// Sends a request in the highest common version and waits for its answer, a view on this
+    /// client's buffer.
+    pub fn call<'s, 'q, Q: Message<'q>, A: Message<'s>>(&'s mut self, request: &Q) -> Result<A, ClientError> {
+        self.call_up_to(i16::MAX, request)
+    }
+
+    /// As [`Client::call`], in a version not above `newest`: a later one wants what the caller does not
+    /// have, such as topic ids.
+    pub fn call_up_to<'s, 'q, Q: Message<'q>, A: Message<'s>>(
+        &'s mut self,
+        newest: i16,
+        request: &Q,
+    ) -> Result<A, ClientError> {
+        let version = self.common(Q::KEY)?;
+        self.call_at(version.min(newest), request)
+    }
+
+    fn common(&self, api: ApiKey) -> Result<i16, ClientError> {
+        let none = || ClientError::NoCommonVersion { address: self.address.clone(), api };
+        self.versions.of(api).ok_or_else(none)
+    }
+
+    /// How long the next calls may take; [`CALL_TIMEOUT`] until this is said.
+    pub fn set_patience(&mut self, patience: Duration) -> io::Result<()> {
+        self.stream.tcp().set_read_timeout(Some(patience))
+    }
+
+    fn call_at<'s, 'q, Q: Message<'q>, A: Message<'s>>(
+        &'s mut self,
+        version: i16,
+        request: &Q,
+    ) -> Result<A, ClientError> {
+        self.log_in_if_due()?;
+        self.frame(version, request);
+        let exchanged = exchange(&mut self.stream, self.out.head(), self.correlation_id, &mut self.inbox);
+        exchanged.map_err(|error| self.explain(Q::KEY, error))?;
+        self.is_admitted |= Q::KEY != ApiKey::ApiVersions;
+        let fail = |source| ClientError::Decode { address: self.address.clone(), api: Q::KEY, source };
+        let mut reader = Reader::new(&self.inbox);
+        ResponseHeader::decode(Q::KEY, version, &mut reader).map_err(fail)?;
+        A::decode(version, &mut reader).map_err(fail)
+    }
+
+    fn frame<'q, Q: Message<'q>>(&mut self, version: i16, request: &Q) {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let header = RequestHeader {
+            api_key: Q::KEY,
+            api_version: version,
+            correlation_id: self.correlation_id,
+            client_id: Some(self.access.client_id().into()),
+        };
+        self.out.clear();
+        header.frame(request, &mut self.out);
+        assert!(self.out.splices().is_empty(), "a blocking call carries its records in its own bytes");
+    }
+
+    /// Sends an already built request and waits for nothing: a produce with acks=0.
+    pub fn tell<'q, Q: Message<'q>>(&mut self, request: &Q) -> Result<(), ClientError> {
+        let version = self.common(Q::KEY)?;
+        self.log_in_if_due()?;
+        self.frame(version, request);
+        let sent = self.stream.write_all(self.out.head()).and_then(|()| self.stream.flush());
+        sent.map_err(|source| ClientError::Io { address: self.address.clone(), api: Q::KEY, source })
+    }
+}
+
+/// Sends a frame and reads its answer, without the length field, into `inbox`.
+fn exchange(stream: &mut Stream, frame: &[u8], correlation_id: i32, inbox: &mut Vec<u8>) -> io::Result<()> {
+    let invalid = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what);
+    stream.write_all(frame)?;
+    stream.flush()?;
+    let mut size = [0; 4];
+    stream.read_exact(&mut size)?;
+    if size.starts_with(&TLS_ALERT) {
+        return Err(invalid(&format!("this listener uses TLS; {USE_TLS}")));
+    }
+    let size =
+        usize::try_from(i32::from_be_bytes(size)).ok().filter(|n| (4..=RESPONSE_BYTES_MAX).contains(n));
+    inbox.resize(size.ok_or_else(|| invalid("invalid response size"))?, 0);
+    stream.read_exact(inbox)?;
+    if !inbox.starts_with(&correlation_id.to_be_bytes()) {
+        return Err(invalid("the response has the wrong correlation ID"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::host_port;
+
+    #[test]
+    fn an_ipv6_address_of_metadata_can_be_connected_to() {
+        assert_eq!(host_port("::1", 9092), "[::1]:9092");
+        assert_eq!(host_port("broker.example", 9092), "broker.example:9092");
+    }
+}

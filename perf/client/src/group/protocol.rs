@@ -1,0 +1,49 @@
+//! The two rebalance protocols, and how a member leaves its group in each.
+
+use wire::{ErrorCode, consumer_group_heartbeat, leave_group};
+
+use super::requests::MemberIdentity;
+use crate::{Client, ClientError};
+
+/// The member epoch with which a KIP-848 member leaves.
+const LEAVE_EPOCH: i32 = -1;
+
+/// Kafka's `group.protocol`.
+#[derive(
+    Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum GroupProtocol {
+    /// JoinGroup and SyncGroup, with client-side assignment.
+    #[default]
+    Classic,
+    /// ConsumerGroupHeartbeat, with server-side assignment (KIP-848).
+    Consumer,
+}
+
+impl std::fmt::Display for GroupProtocol {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            GroupProtocol::Classic => "classic",
+            GroupProtocol::Consumer => "consumer",
+        })
+    }
+}
+
+/// Removes a member from its group. `client` must be connected to the coordinator.
+pub fn leave(
+    client: &mut Client,
+    member: &MemberIdentity,
+    protocol: GroupProtocol,
+) -> Result<ErrorCode, ClientError> {
+    if protocol == GroupProtocol::Classic {
+        return Ok(client.call::<_, leave_group::Response<'_>>(&member.leave())?.error_code);
+    }
+    let request = consumer_group_heartbeat::Request {
+        group_id: &member.group,
+        member_id: &member.member_id,
+        member_epoch: LEAVE_EPOCH,
+        ..consumer_group_heartbeat::Request::default()
+    };
+    Ok(client.call::<_, consumer_group_heartbeat::Response<'_>>(&request)?.error_code)
+}

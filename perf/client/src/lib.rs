@@ -1,0 +1,24 @@
+//! The Kafka client that the load generator and the command line share. It works with any Kafka-compatible broker.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | [`address`] | Parsing of broker and admin addresses |
+//! | [`security`] | Client TLS and SASL settings |
+//! | `access` | A client's TLS configuration and credentials |
+//! | `stream` | Plaintext or TLS byte stream |
+//! | `login` | SASL authentication and re-authentication |
+//! | `connection` | [`Client`]: a blocking connection to one broker |
+//! | [`setup`] | Blocking requests for topic administration, metadata and producer IDs |
+//! | [`group`], [`share`] | The protocols of consumer groups and share groups |
+
+pub mod access;
+pub mod address;
+mod connection;
+pub mod group;
+pub mod login;
+pub mod security;
+pub mod setup;
+pub mod share;
+pub mod stream;
+
+pub use connection::{CALL_TIMEOUT, Client, ClientError, Versions, connect, host_port};

@@ -1,0 +1,268 @@
+//! Blocking requests for topic administration, metadata and producer IDs.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use uuid::Uuid;
+use wire::{
+    ApiKey, ErrorCode, create_partitions, create_topics, delete_topics, describe_configs, init_producer_id,
+    metadata,
+};
+
+use crate::{Client, ClientError, host_port};
+
+/// How long a new topic may take until every partition has a leader.
+pub const LEADERS_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How often its metadata is asked for meanwhile.
+pub const LEADERS_POLL: Duration = Duration::from_millis(20);
+
+/// How long a broker may take to create or delete a topic, ms.
+pub const TIMEOUT_MS: i32 = 30_000;
+
+/// The leader of a partition that has none.
+pub const NO_LEADER: i32 = -1;
+
+/// A topic as a client sees it.
+#[derive(Clone, Debug)]
+pub struct TopicView {
+    /// Its id; zero from brokers that have none.
+    pub id: Uuid,
+    /// Node id of each partition's leader.
+    pub leaders: Vec<i32>,
+    /// Node id → `host:port`.
+    pub nodes: HashMap<i32, String>,
+}
+
+/// The error for a request that the broker rejected.
+pub fn refused(what: impl Into<String>, code: ErrorCode, detail: Option<impl Into<String>>) -> ClientError {
+    ClientError::Refused { what: what.into(), code, detail: detail.map(Into::into) }
+}
+
+/// Turns a response's error code into a result.
+pub fn check(what: String, code: ErrorCode, detail: Option<impl Into<String>>) -> Result<(), ClientError> {
+    if code.is_err() { Err(refused(what, code, detail)) } else { Ok(()) }
+}
+
+/// Creates a topic. `replication` −1 leaves the choice to the broker.
+pub fn create_topic(
+    client: &mut Client,
+    name: &str,
+    partitions: i32,
+    replication: i16,
+    configs: &[(String, String)],
+) -> Result<(), ClientError> {
+    let names = [name];
+    let request = creation_request(&names, partitions, replication, configs);
+    let response: create_topics::Response<'_> = client.call(&request)?;
+    let of = response.topics.into_iter().next();
+    of.map_or(Ok(()), |t| check(format!("cannot create topic {name}"), t.error_code, t.error_message))
+}
+
+/// CreateTopics for several topics with the same settings.
+pub fn creation_request<'a>(
+    names: &'a [impl AsRef<str>],
+    partitions: i32,
+    replication: i16,
+    configs: &'a [(String, String)],
+) -> create_topics::Request<'a> {
+    let configs = configs.iter().map(|(name, value)| create_topics::TopicConfig { name, value: Some(value) });
+    let topics = names.iter().map(|name| create_topics::Topic {
+        name: name.as_ref(),
+        num_partitions: partitions,
+        replication_factor: replication,
+        configs: configs.clone().collect(),
+        ..create_topics::Topic::default()
+    });
+    create_topics::Request { topics: topics.collect(), timeout_ms: TIMEOUT_MS, validate_only: false }
+}
+
+/// Increases the partition count of a topic to `count`.
+pub fn grow_topic(client: &mut Client, name: &str, count: i32) -> Result<(), ClientError> {
+    let topic = create_partitions::Topic { name, count, assignments: None };
+    let request =
+        create_partitions::Request { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
+    let response: create_partitions::Response<'_> = client.call(&request)?;
+    let of = response.results.into_iter().next();
+    of.map_or(Ok(()), |t| {
+        check(format!("cannot increase topic {name} to {count} partitions"), t.error_code, t.error_message)
+    })
+}
+
+/// DeleteTopics, in the format of the version that `client` will send.
+pub fn deletion_request<'a>(client: &Client, names: &'a [impl AsRef<str>]) -> delete_topics::Request<'a> {
+    let names = names.iter().map(AsRef::as_ref);
+    let mut request = delete_topics::Request { timeout_ms: TIMEOUT_MS, ..delete_topics::Request::default() };
+    if client.versions().of(ApiKey::DeleteTopics).is_some_and(|version| version < 6) {
+        request.topic_names = names.collect();
+    } else {
+        request.topics =
+            names.map(|name| delete_topics::Topic { name: Some(name), ..Default::default() }).collect();
+    }
+    request
+}
+
+/// Deletes a topic.
+pub fn delete_topic(client: &mut Client, name: &str) -> Result<(), ClientError> {
+    let names = [name];
+    let request = deletion_request(client, &names);
+    let response: delete_topics::Response<'_> = client.call(&request)?;
+    let of = response.responses.into_iter().next();
+    of.map_or(Ok(()), |t| check(format!("cannot delete topic {name}"), t.error_code, t.error_message))
+}
+
+/// Mentions a topic to the broker as a producer does: it may create it.
+pub fn ask_for_topic(client: &mut Client, name: &str) -> Result<(), ClientError> {
+    let topic = metadata::RequestTopic { name: Some(name), ..metadata::RequestTopic::default() };
+    let request = metadata::Request {
+        topics: Some(vec![topic]),
+        allow_auto_topic_creation: true,
+        ..metadata::Request::default()
+    };
+    client.call::<_, metadata::Response<'_>>(&request)?;
+    Ok(())
+}
+
+/// Describes a topic that exists; `None` while some partition has no leader.
+pub fn view_topic(client: &mut Client, name: &str) -> Result<Option<TopicView>, ClientError> {
+    let (mut topics, nodes) = describe_topics(client, &[name.to_owned()])?;
+    let topic = topics.remove(0);
+    topic.check(name)?;
+    let view = TopicView { id: topic.id, leaders: topic.leaders, nodes };
+    Ok(Some(view).filter(|view| !view.leaders.is_empty() && !view.leaders.contains(&NO_LEADER)))
+}
+
+/// One topic in a Metadata response.
+#[derive(Debug)]
+pub struct TopicMetadata {
+    /// The topic's error code.
+    pub error: ErrorCode,
+    /// Nil if the broker has no topic IDs.
+    pub id: Uuid,
+    /// The node ID of each partition's leader, or [`NO_LEADER`]. Empty if there is an error.
+    pub leaders: Vec<i32>,
+}
+
+impl TopicMetadata {
+    fn failed(error: ErrorCode) -> TopicMetadata {
+        TopicMetadata { error, id: Uuid::nil(), leaders: Vec::new() }
+    }
+
+    fn of(topic: &mut metadata::Topic<'_>) -> TopicMetadata {
+        if topic.error_code.is_err() {
+            return TopicMetadata::failed(topic.error_code);
+        }
+        topic.partitions.sort_by_key(|p| p.partition_index);
+        let leader = |p: &metadata::Partition| if p.error_code.is_err() { NO_LEADER } else { p.leader_id };
+        TopicMetadata {
+            error: ErrorCode::None,
+            id: topic.topic_id,
+            leaders: topic.partitions.iter().map(leader).collect(),
+        }
+    }
+
+    /// Fails if the topic does not exist or has a permanent error.
+    pub fn check(&self, name: &str) -> Result<(), ClientError> {
+        if self.error.is_retriable() && self.error != ErrorCode::UnknownTopicOrPartition {
+            return Ok(());
+        }
+        check(format!("cannot describe topic {name}"), self.error, None::<String>)
+    }
+}
+
+/// The metadata of each topic in the order of `names`, and the brokers' addresses by node ID.
+pub fn describe_topics(
+    client: &mut Client,
+    names: &[String],
+) -> Result<(Vec<TopicMetadata>, HashMap<i32, String>), ClientError> {
+    let topics = names.iter().map(|name| metadata::RequestTopic { name: Some(name), ..Default::default() });
+    let request = metadata::Request {
+        topics: Some(topics.collect()),
+        allow_auto_topic_creation: false,
+        ..metadata::Request::default()
+    };
+    let mut response: metadata::Response<'_> = client.call(&request)?;
+    let nodes = response.brokers.iter().map(|b| (b.node_id, host_port(&b.host, b.port))).collect();
+    let mut found: HashMap<_, _> = response
+        .topics
+        .iter_mut()
+        .filter_map(|topic| Some((topic.name.take()?, TopicMetadata::of(topic))))
+        .collect();
+    let omitted = || TopicMetadata::failed(ErrorCode::LeaderNotAvailable);
+    Ok((names.iter().map(|name| found.remove(name.as_str()).unwrap_or_else(omitted)).collect(), nodes))
+}
+
+/// Describes a topic as soon as every partition has a leader, and as many are known as there are to be.
+pub fn await_topic(
+    client: &mut Client,
+    name: &str,
+    partitions: Option<i32>,
+) -> Result<TopicView, ClientError> {
+    let all = |view: &TopicView| partitions.is_none_or(|count| view.leaders.len() == count as usize);
+    let deadline = Instant::now() + LEADERS_TIMEOUT;
+    loop {
+        match view_topic(client, name) {
+            Ok(Some(view)) if all(&view) => return Ok(view),
+            Ok(_) | Err(ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, .. }) => {}
+            Err(e) => return Err(e),
+        }
+        if Instant::now() > deadline {
+            let what =
+                format!("topic {name} still has partitions without a leader after {LEADERS_TIMEOUT:?}");
+            return Err(refused(what, ErrorCode::LeaderNotAvailable, None::<String>));
+        }
+        std::thread::sleep(LEADERS_POLL);
+    }
+}
+
+/// Asks for an idempotent producer's id and epoch.
+pub fn producer_identity(client: &mut Client) -> Result<(i64, i16), ClientError> {
+    let request = init_producer_id::Request {
+        transaction_timeout_ms: i32::MAX,
+        ..init_producer_id::Request::default()
+    };
+    let deadline = Instant::now() + LEADERS_TIMEOUT;
+    loop {
+        let response: init_producer_id::Response = client.call(&request)?;
+        // A broker of Kafka that has just started has to get its first ids from the controller.
+        if !response.error_code.is_retriable() || Instant::now() > deadline {
+            check("cannot get a producer id".to_string(), response.error_code, None::<String>)?;
+            return Ok((response.producer_id, response.producer_epoch));
+        }
+        std::thread::sleep(LEADERS_POLL);
+    }
+}
+
+/// The effective value of some of a topic's configs, by name; those that the broker does not know
+/// are missing.
+pub fn topic_configs(
+    client: &mut Client,
+    topic: &str,
+    names: &[&str],
+) -> Result<HashMap<String, String>, ClientError> {
+    Ok(configs_by_topic(client, &[topic], names)?.into_values().next().unwrap_or_default())
+}
+
+/// [`topic_configs`] of several topics in one request, by topic name.
+pub fn configs_by_topic(
+    client: &mut Client,
+    topics: &[impl AsRef<str>],
+    names: &[&str],
+) -> Result<HashMap<String, HashMap<String, String>>, ClientError> {
+    let resources = topics.iter().map(|topic| describe_configs::Resource {
+        resource_type: describe_configs::RESOURCE_TOPIC,
+        resource_name: topic.as_ref(),
+        configuration_keys: Some(names.to_vec()),
+    });
+    let request = describe_configs::Request { resources: resources.collect(), ..Default::default() };
+    let response: describe_configs::Response<'_> = client.call(&request)?;
+    let mut found = HashMap::new();
+    for result in response.results {
+        let topic = result.resource_name.to_string();
+        check(format!("cannot describe configs of {topic}"), result.error_code, result.error_message)?;
+        let known =
+            result.configs.into_iter().filter_map(|c| Some((c.name.into_owned(), c.value?.into_owned())));
+        found.insert(topic, known.collect());
+    }
+    Ok(found)
+}

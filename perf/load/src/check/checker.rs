@@ -1,0 +1,290 @@
+//! The consumers' side of the data check.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::backlog::BacklogBound;
+use super::evidence::{Evidence, ReaderGroup, SessionEvidence};
+use super::ledger::{Ledgers, SentSequences};
+use super::queue::{Acceptance, QueueEvidence};
+use super::retention::Retention;
+use super::sequence_set::SequenceSet;
+use super::span::Span;
+use super::verdict::ReadEnd;
+use crate::stamp::Stamp;
+
+/// A partition counts as unavailable after this long without a successful Fetch response. An idle one has two per second.
+const UNAVAILABLE_NS: u64 = 5_000_000_000;
+
+/// Identifies one consumer's ownership of one partition, from assignment to revocation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SessionId(usize);
+
+/// Identifies one partition of one share group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct QueueId(usize);
+
+#[derive(Debug)]
+struct Session {
+    /// Everything before `current`.
+    evidence: SessionEvidence,
+    current: Span,
+    revoked: bool,
+    /// The scheduled time of the last record read.
+    position_ns: u64,
+    /// The time of the last successful Fetch response.
+    served_ns: u64,
+}
+
+/// Collects what the consumers of one thread read.
+#[derive(Debug)]
+pub struct Checker {
+    run: u32,
+    producers: usize,
+    retention: Retention,
+    /// The start of the run and the current time, on the stamps' clock.
+    began_ns: u64,
+    now_ns: u64,
+    existing_topic: bool,
+    groups: BTreeSet<ReaderGroup>,
+    sessions: Vec<Session>,
+    queue_ids: BTreeMap<(ReaderGroup, u32), QueueId>,
+    queues: Vec<QueueEvidence>,
+    records_read: u64,
+}
+
+impl Checker {
+    /// `producers` is the total over all workers. Records of other clients are allowed only in an `existing_topic`.
+    #[must_use]
+    pub fn new(run: u32, producers: usize, existing_topic: bool) -> Checker {
+        let (groups, sessions) = (BTreeSet::new(), Vec::new());
+        Checker {
+            run,
+            producers,
+            retention: Retention::default(),
+            began_ns: 0,
+            now_ns: 0,
+            existing_topic,
+            groups,
+            sessions,
+            queue_ids: BTreeMap::new(),
+            queues: Vec::new(),
+            records_read: 0,
+        }
+    }
+
+    /// Sets the topics' cleanup settings. No record of the run is older than `began_ns`.
+    pub fn set_retention(&mut self, retention: Retention, began_ns: u64) {
+        (self.retention, self.began_ns) = (retention, began_ns);
+    }
+
+    /// Sets the time by which [`Checker::skip_to`], [`Checker::deliver`] and [`Checker::evidence`] measure a record's age.
+    pub fn set_time(&mut self, now_ns: u64) {
+        self.now_ns = now_ns;
+    }
+
+    /// Whether the check has a use for [`Checker::set_end_offsets`].
+    #[must_use]
+    pub fn needs_end_offsets(&self) -> bool {
+        self.retention.limits_size()
+    }
+
+    /// Sets the log end offsets after all consumers have finished.
+    pub fn set_end_offsets(&mut self, ends: Vec<i64>) {
+        self.retention.ends = ends;
+    }
+
+    /// Notes that the stream's next records get a timestamp of `now_ns` or later.
+    pub fn sending(&self, partition: usize, sent: &mut SentSequences, now_ns: u64) {
+        let last_ns = sent.send_times.last().map_or(self.began_ns, |(time_ns, _)| *time_ns);
+        if now_ns.saturating_sub(last_ns) >= self.retention.of(partition as u32).time_resolution_ns() {
+            sent.push_send_time(now_ns);
+        }
+    }
+
+    /// Declares a group, so that its records count as unchecked even if it never gets an assignment.
+    pub fn expect_group(&mut self, group: ReaderGroup) {
+        self.groups.insert(group);
+    }
+
+    /// Starts reading a partition at `offset`. The group as a whole began at `origin`.
+    pub fn assign(&mut self, group: ReaderGroup, partition: usize, origin: i64, offset: i64) -> SessionId {
+        self.expect_group(group);
+        let evidence = SessionEvidence {
+            group,
+            partition: partition as u32,
+            origin,
+            spans: Vec::new(),
+            passes: Vec::new(),
+            end: ReadEnd::Interrupted,
+            backlog: BacklogBound::at(offset as u64),
+            skipped_by_age_ns: 0,
+        };
+        self.sessions.push(Session {
+            evidence,
+            current: Span::at(offset),
+            revoked: false,
+            position_ns: 0,
+            served_ns: 0,
+        });
+        SessionId(self.sessions.len() - 1)
+    }
+
+    /// Ends a session because the partition moves to another consumer.
+    pub fn revoke(&mut self, session: SessionId) {
+        self.sessions[session.0].revoked = true;
+    }
+
+    /// Checks the value of the next record, and returns its stamp if it belongs to this run.
+    pub fn record(&mut self, session: SessionId, value: &[u8]) -> Option<Stamp> {
+        let Session { evidence, current: span, position_ns, served_ns, .. } = &mut self.sessions[session.0];
+        match Stamp::read(value).filter(|stamp| stamp.run == self.run) {
+            Some(stamp) if (stamp.producer as usize) < self.producers => {
+                span.record(stamp.producer, stamp.sequence);
+                *position_ns = stamp.planned_ns;
+                evidence.backlog.read(span.end as u64, stamp.planned_ns, *served_ns);
+                self.records_read += 1;
+                return Some(stamp);
+            }
+            None if self.existing_topic => span.foreign += 1,
+            _ => span.corrupt += 1,
+        }
+        None
+    }
+
+    /// Notes a Fetch response without an error, even an empty one.
+    pub fn served(&mut self, session: SessionId, now_ns: u64) {
+        self.sessions[session.0].served_ns = now_ns;
+    }
+
+    /// Counts an unreadable batch. Its records will also count as lost.
+    pub fn corrupt_batch(&mut self, session: SessionId) {
+        self.sessions[session.0].current.corrupt += 1;
+    }
+
+    /// Notes that all records below `offset` have been passed to [`Checker::record`].
+    pub fn advance(&mut self, session: SessionId, offset: i64) {
+        self.sessions[session.0].current.end = offset;
+    }
+
+    /// Jumps forward to the log start offset.
+    pub fn skip_to(&mut self, session: SessionId, offset: i64) {
+        let Session { evidence, current: span, position_ns, .. } = &mut self.sessions[session.0];
+        let skipped = offset.abs_diff(span.end);
+        span.skipped += skipped;
+        // The last record read was deleted too, so its age shows whether retention can be the cause.
+        let age_ns = self.now_ns.saturating_sub(self.began_ns.max(*position_ns));
+        if skipped > 0 && self.retention.of(evidence.partition).expires_at_age(age_ns) {
+            span.skipped_by_age += skipped;
+            evidence.skipped_by_age_ns = self.now_ns;
+        }
+        span.end = offset;
+    }
+
+    /// Ends the current span because its end offset is being committed, and another consumer may resume there.
+    pub fn commit_sent(&mut self, session: SessionId) {
+        let Session { evidence, current, .. } = &mut self.sessions[session.0];
+        if current.start < current.end {
+            evidence.spans.push(std::mem::replace(current, Span::at(current.end)));
+        }
+    }
+
+    /// Joins the spans up to the latest commit, because no consumer will resume before it.
+    pub fn commit_acknowledged(&mut self, session: SessionId) {
+        let spans = &mut self.sessions[session.0].evidence.spans;
+        if let Some((first, rest)) = spans.split_first_mut() {
+            rest.iter().for_each(|span| first.append(span));
+        }
+        spans.truncate(1);
+    }
+
+    /// Completes a pass of a repeating consumer and returns the offset at which the next one starts.
+    pub fn rewind(&mut self, session: SessionId) -> i64 {
+        let Session { evidence, current, position_ns, .. } = &mut self.sessions[session.0];
+        *position_ns = 0;
+        let pass = std::mem::replace(current, Span::at(evidence.origin));
+        match evidence.passes.iter_mut().rfind(|(earlier, _)| *earlier == pass) {
+            Some((_, times)) => *times += 1,
+            None => evidence.passes.push((pass, 1)),
+        }
+        evidence.origin
+    }
+
+    /// The handle for a partition of a share group, which all its members on this thread use.
+    pub fn queue(&mut self, group: ReaderGroup, partition: usize) -> QueueId {
+        *self.queue_ids.entry((group, partition as u32)).or_insert_with(|| {
+            self.queues
+                .push(QueueEvidence::new(self.began_ns, self.retention.written(partition as u32).start));
+            QueueId(self.queues.len() - 1)
+        })
+    }
+
+    /// Checks a record that a share consumer acquired, and returns its stamp if it belongs to this run.
+    pub fn deliver(&mut self, queue: QueueId, offset: u64, value: &[u8]) -> Option<Stamp> {
+        let queue = &mut self.queues[queue.0];
+        match Stamp::read(value).filter(|stamp| stamp.run == self.run) {
+            Some(stamp) if (stamp.producer as usize) < self.producers => {
+                queue.deliver(offset, stamp, self.now_ns);
+                queue.advance(stamp.planned_ns.max(self.began_ns), self.now_ns);
+                self.records_read += 1;
+                return Some(stamp);
+            }
+            None if self.existing_topic => queue.foreign += 1,
+            _ => queue.corrupt += 1,
+        }
+        None
+    }
+
+    /// Notes that the partition's leader responded without an error and had no records to deliver.
+    pub fn queue_empty(&mut self, queue: QueueId, now_ns: u64) {
+        self.queues[queue.0].empty_ns = now_ns;
+    }
+
+    /// Counts an unreadable batch that a share consumer received.
+    pub fn corrupt_delivery(&mut self, queue: QueueId) {
+        self.queues[queue.0].corrupt += 1;
+    }
+
+    /// Notes the result of accepting the records at these offsets.
+    pub fn accept(&mut self, queue: QueueId, offsets: &SequenceSet, acceptance: Acceptance) {
+        self.queues[queue.0].accept(offsets, acceptance);
+    }
+
+    /// The records of this run that were read so far, including redeliveries.
+    #[must_use]
+    pub fn records_read(&self) -> u64 {
+        self.records_read
+    }
+
+    /// A snapshot of what this thread has sent and read.
+    #[must_use]
+    pub fn evidence(&self, ledgers: &Ledgers, end: ReadEnd) -> Evidence {
+        let snapshot = |session: &Session| {
+            let mut evidence = session.evidence.clone();
+            evidence.spans.push(session.current.clone());
+            // Only a leader that responds shows that it lacks the remaining records.
+            let is_unavailable = end == ReadEnd::Stalled && self.now_ns > session.served_ns + UNAVAILABLE_NS;
+            if !session.revoked && !is_unavailable {
+                evidence.end = end;
+            }
+            evidence
+        };
+        let queue = |id: &QueueId| {
+            let mut queue = self.queues[id.0].clone();
+            queue.advance(self.now_ns, self.now_ns);
+            queue.unavailable = self.now_ns > queue.empty_ns + UNAVAILABLE_NS;
+            queue
+        };
+        Evidence {
+            expiry: None,
+            retention: self.retention.clone(),
+            elapsed_ns: self.now_ns.saturating_sub(self.began_ns),
+            ended_ns: self.now_ns,
+            sent: ledgers.to_vec(),
+            groups: self.groups.iter().copied().collect(),
+            sessions: self.sessions.iter().map(snapshot).collect(),
+            queues: self.queue_ids.iter().map(|(key, id)| (*key, queue(id))).collect(),
+            stalled: end == ReadEnd::Stalled,
+            interrupted: end == ReadEnd::Interrupted && !self.groups.is_empty(),
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Decides which partitions a consumer reads, or which group it joins.
+
+use std::time::Duration;
+
+use crate::check::{Checker, ReaderGroup};
+use crate::group::member::{Member, MemberConfig};
+use crate::group::positions::{Position, Positions};
+use crate::run::RunContext;
+
+/// A consumer's purpose, which determines what it measures.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Role {
+    /// Reads while the producers run: throughput and end-to-end latency.
+    Tail,
+    /// Reads the preload repeatedly: throughput and fetch latency.
+    Again,
+    /// Reads the preload repeatedly while the producers run: a separate throughput.
+    CatchUp,
+    /// Reads everything after the load, only for the data check.
+    ReadBack,
+}
+
+/// A consumer's place in the workload.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ConsumerAssignment<'a> {
+    pub(crate) role: Role,
+    /// The index of its group among those with the same role.
+    pub(crate) group: usize,
+    /// Its index in the group, and the group's size, over all workers.
+    pub(crate) index: usize,
+    pub(crate) of: usize,
+    /// The start offset of each partition.
+    pub(crate) from: &'a [i64],
+    /// Whether `from` is after the records that were written before the load.
+    pub(crate) skips_prepared: bool,
+    /// The offsets at which a repeating consumer starts over.
+    pub(crate) until: Option<&'a [i64]>,
+    /// Simulated network latency in each direction.
+    pub(crate) one_way: Duration,
+}
+
+impl ConsumerAssignment<'_> {
+    pub(super) fn reader_group(&self) -> ReaderGroup {
+        match self.role {
+            Role::Tail => ReaderGroup::Tail { index: self.group, skips_prepared: self.skips_prepared },
+            Role::Again | Role::CatchUp => ReaderGroup::Repeat(self.group),
+            Role::ReadBack => ReaderGroup::ReadBack,
+        }
+    }
+
+    /// The positions under manual assignment.
+    pub(super) fn positions(&self, run: &RunContext, checker: &mut Checker) -> Positions {
+        let mut positions = Positions::default();
+        for partition in run.plan.assigned_to(self.index, self.of) {
+            let (offset, until) = (self.from[partition], self.until.map_or(i64::MAX, |ends| ends[partition]));
+            if offset < until {
+                let session = checker.assign(self.reader_group(), partition, offset, offset);
+                positions.insert(partition, Position { session, offset, until });
+            }
+        }
+        positions
+    }
+
+    /// The group member, if the plan uses real consumer groups.
+    pub(super) fn member(&self, run: &RunContext) -> Option<Member> {
+        let plan = &run.plan;
+        let membership = plan.membership.filter(|_| self.role == Role::Tail)?;
+        let (prefix, topics, members) = if membership.per_topic {
+            let topics = plan.topics_of(self.index, self.of);
+            (
+                run.topics.name(topics.start),
+                topics,
+                (self.of - self.index % plan.topics).div_ceil(plan.topics),
+            )
+        } else {
+            (plan.topic.as_str(), 0..plan.topics, self.of)
+        };
+        let partitions = plan.partition_range(topics.clone());
+        Some(Member::new(MemberConfig {
+            membership,
+            group_id: run.group_id(prefix, self.group),
+            reader_group: self.reader_group(),
+            index: self.index,
+            members,
+            topics,
+            origins: partitions.map(|p| (p, self.from[p])).filter(|(_, offset)| *offset > 0).collect(),
+        }))
+    }
+}

@@ -1,0 +1,313 @@
+//! The Fetch and ListOffsets requests of one consumer to one leader. Performs no I/O.
+
+use uuid::Uuid;
+use wire::{
+    ApiKey, ErrorCode, List, Message, Reader, RequestHeader, ResponseHeader, Writer, fetch, list_offsets,
+};
+
+use super::assignment::Role;
+use super::records::RecordReader;
+use crate::LoadError;
+use crate::clock::now_ns;
+use crate::group::positions::{PartitionHandle, Positions};
+use crate::plan::Acks;
+use crate::run::{RunContext, RunCounters};
+
+/// Kafka's default `fetch.max.wait.ms`.
+pub(super) const FETCH_WAIT_MS: i32 = 500;
+
+/// Partitions per request when reading back. Brokers respond slowly to requests for thousands of mostly idle partitions.
+const READ_BACK_PARTITIONS: usize = 32;
+
+pub(super) const NOT_REQUESTED: LoadError =
+    LoadError::Unexpected { what: "a partition that was not requested" };
+
+/// When a broker owes the response to a fetch, even if it has no records.
+pub(super) fn response_due_ns(sent_ns: u64) -> u64 {
+    sent_ns + FETCH_WAIT_MS as u64 * 1_000_000
+}
+
+#[derive(Debug)]
+struct InFlight {
+    api: ApiKey,
+    version: i16,
+    sent_ns: u64,
+}
+
+/// The effects of one response on the consumer.
+#[derive(Debug, Default)]
+pub(super) struct FetchEffects {
+    /// Whether any position moved.
+    pub(super) advanced: bool,
+    /// Partitions that this broker no longer leads.
+    pub(super) moved: Vec<PartitionHandle>,
+    /// Partitions whose new leader has fewer records than were already read. The read-back counts the loss.
+    pub(super) truncated: Vec<PartitionHandle>,
+}
+
+#[derive(Debug)]
+pub(super) struct Fetcher {
+    role: Role,
+    /// In request order.
+    partitions: Vec<PartitionHandle>,
+    /// Partitions that join with the next request.
+    added: Vec<PartitionHandle>,
+    /// Partitions whose log start offset must be looked up.
+    out_of_range: Vec<PartitionHandle>,
+    in_flight: Option<InFlight>,
+    correlation_id: i32,
+}
+
+impl Fetcher {
+    pub(super) fn new(role: Role) -> Fetcher {
+        Fetcher {
+            role,
+            partitions: Vec::new(),
+            added: Vec::new(),
+            out_of_range: Vec::new(),
+            in_flight: None,
+            correlation_id: 0,
+        }
+    }
+
+    pub(super) fn add(&mut self, handle: PartitionHandle) {
+        self.added.push(handle);
+    }
+
+    /// When the request in flight was sent.
+    pub(super) fn sent_ns(&self) -> Option<u64> {
+        self.in_flight.as_ref().map(|request| request.sent_ns)
+    }
+
+    pub(super) fn into_partitions(self) -> impl Iterator<Item = PartitionHandle> {
+        self.partitions.into_iter().chain(self.added)
+    }
+
+    /// Encodes the next request into `out`, and returns whether there is one.
+    pub(super) fn next_request(
+        &mut self,
+        positions: &Positions,
+        run: &RunContext,
+        ends: &[i64],
+        out: &mut Writer,
+    ) -> Result<bool, LoadError> {
+        if self.in_flight.is_some() {
+            return Ok(false);
+        }
+        if !self.out_of_range.is_empty() {
+            return self.encode_list_offsets(run, out).map(|()| true);
+        }
+        if !self.added.is_empty() {
+            self.partitions.append(&mut self.added);
+            self.partitions.sort_unstable_by_key(|(partition, _)| *partition);
+        }
+        let stops_at_end = self.role == Role::ReadBack && run.plan.acks != Acks::None;
+        self.partitions.retain(|handle| {
+            positions.get(*handle).is_some_and(|p| !stops_at_end || p.offset < ends[handle.0])
+        });
+        if self.partitions.is_empty() {
+            return Ok(false);
+        }
+        self.encode_fetch(if stops_at_end { READ_BACK_PARTITIONS } else { usize::MAX }, positions, run, out);
+        Ok(true)
+    }
+
+    fn encode_fetch(&mut self, limit: usize, positions: &Positions, run: &RunContext, out: &mut Writer) {
+        let handles = &self.partitions[..limit.min(self.partitions.len())];
+        let entry = |handle: &PartitionHandle| fetch::Partition {
+            partition: run.topics.locate(handle.0).1,
+            fetch_offset: positions.get(*handle).expect("revoked partitions were removed").offset,
+            partition_max_bytes: run.plan.fetch_bytes as i32,
+            ..fetch::Partition::default()
+        };
+        let entries: Vec<_> = handles.iter().map(entry).collect();
+        let topic_of = |handle: &PartitionHandle| run.topics.locate(handle.0).0;
+        let (mut topics, mut start) = (Vec::new(), 0);
+        // Keeping the rotated order may list a topic twice, as Java's consumer does.
+        for chunk in handles.chunk_by(|a, b| topic_of(a) == topic_of(b)) {
+            let (topic, partitions) = (topic_of(&chunk[0]), List::of(&entries[start..start + chunk.len()]));
+            topics.push(fetch::Topic {
+                topic: run.topics.name(topic),
+                topic_id: run.topics.id(topic),
+                partitions,
+            });
+            start += chunk.len();
+        }
+        let request = fetch::Request {
+            max_wait_ms: FETCH_WAIT_MS,
+            min_bytes: 1,
+            // read_committed. The generator never aborts, so there is nothing to filter.
+            isolation_level: i8::from(run.plan.transaction.is_some()),
+            max_bytes: run.plan.fetch_bytes as i32,
+            topics: List::of(&topics),
+            ..fetch::Request::default()
+        };
+        self.encode(run, run.fetch_version, &request, out);
+    }
+
+    fn encode_list_offsets(&mut self, run: &RunContext, out: &mut Writer) -> Result<(), LoadError> {
+        let version = run.offsets_version.ok_or(LoadError::NoVersion { api: ApiKey::ListOffsets })?;
+        let by_topic = run.topics.group(self.out_of_range.iter().copied(), |partition_index, _| {
+            list_offsets::Partition {
+                partition_index,
+                timestamp: list_offsets::EARLIEST,
+                ..Default::default()
+            }
+        });
+        let topic = |(topic, partitions)| list_offsets::Topic { name: run.topics.name(topic), partitions };
+        let topics = by_topic.into_iter().map(topic).collect();
+        self.encode(
+            run,
+            version,
+            &list_offsets::Request { replica_id: -1, topics, ..Default::default() },
+            out,
+        );
+        Ok(())
+    }
+
+    fn encode<'q, Q: Message<'q>>(&mut self, run: &RunContext, version: i16, request: &Q, out: &mut Writer) {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let header = RequestHeader {
+            api_key: Q::KEY,
+            api_version: version,
+            correlation_id: self.correlation_id,
+            client_id: Some(run.plan.access.client_id().into()),
+        };
+        out.clear();
+        header.frame(request, out);
+        self.in_flight = Some(InFlight { api: Q::KEY, version, sent_ns: now_ns() });
+    }
+
+    /// Handles the response to the request in flight.
+    pub(super) fn receive(
+        &mut self,
+        frame: &[u8],
+        positions: &mut Positions,
+        run: &RunContext,
+        tally: &mut RunCounters,
+    ) -> Result<FetchEffects, LoadError> {
+        let received_ns = now_ns();
+        let InFlight { api, version, sent_ns } = self
+            .in_flight
+            .take()
+            .ok_or(LoadError::Unexpected { what: "a response without a pending request" })?;
+        let mut reader = Reader::new(frame);
+        if ResponseHeader::decode(api, version, &mut reader)?.correlation_id != self.correlation_id {
+            return Err(LoadError::Unexpected { what: "a response out of order" });
+        }
+        let effects = if api == ApiKey::Fetch {
+            self.on_fetch(
+                &fetch::Response::decode(version, &mut reader)?,
+                (sent_ns, received_ns),
+                positions,
+                run,
+                tally,
+            )?
+        } else {
+            self.on_log_starts(&list_offsets::Response::decode(version, &mut reader)?, positions, run, tally)?
+        };
+        self.partitions
+            .retain(|handle| !effects.moved.contains(handle) && !effects.truncated.contains(handle));
+        if !self.partitions.is_empty() {
+            // Brokers fill a response in request order, so partitions take turns at being first.
+            self.partitions.rotate_left(1);
+        }
+        Ok(effects)
+    }
+
+    fn on_fetch(
+        &mut self,
+        response: &fetch::Response<'_>,
+        (sent_ns, received_ns): (u64, u64),
+        positions: &mut Positions,
+        run: &RunContext,
+        tally: &mut RunCounters,
+    ) -> Result<FetchEffects, LoadError> {
+        if response.error_code.is_err() {
+            return Err(failure(response.error_code, tally));
+        }
+        let samples_lag =
+            self.role == Role::Tail && run.plan.membership.is_some() && tally.recorder.measures(received_ns);
+        let mut records = RecordReader::new(run, self.role, received_ns);
+        let (mut effects, mut cursor) = (FetchEffects::default(), 0);
+        for topic in &response.responses {
+            let index = run.topics.find(&topic.topic, topic.topic_id).ok_or(NOT_REQUESTED)?;
+            for data in &topic.partitions {
+                let handle =
+                    find(&self.partitions, &mut cursor, run.topics.flat(index, data.partition_index))?;
+                let Some(position) = positions.get_mut(handle) else { continue };
+                match data.error_code {
+                    ErrorCode::None => {
+                        let before = position.offset;
+                        records.read(handle.0, data.records.as_bytes().unwrap_or_default(), position, tally);
+                        effects.advanced |= position.offset != before;
+                        if samples_lag {
+                            tally.group_stats.record_lag(data.high_watermark, before);
+                        }
+                    }
+                    ErrorCode::OffsetOutOfRange => self.out_of_range.push(handle),
+                    code if code.is_retriable() && run.leaders.are_several() => effects.moved.push(handle),
+                    code => return Err(failure(code, tally)),
+                }
+            }
+        }
+        records.finish(sent_ns, tally);
+        Ok(effects)
+    }
+
+    /// Continues out-of-range partitions at their log start offsets.
+    fn on_log_starts(
+        &mut self,
+        response: &list_offsets::Response<'_>,
+        positions: &mut Positions,
+        run: &RunContext,
+        tally: &mut RunCounters,
+    ) -> Result<FetchEffects, LoadError> {
+        let requested = std::mem::take(&mut self.out_of_range);
+        if response.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>() < requested.len() {
+            return Err(LoadError::Unexpected {
+                what: "a ListOffsets response without the requested partition",
+            });
+        }
+        let (mut effects, mut cursor) = (FetchEffects::default(), 0);
+        for topic in &response.topics {
+            let index = run.topics.find(&topic.name, Uuid::nil()).ok_or(NOT_REQUESTED)?;
+            for start in &topic.partitions {
+                let handle = find(&requested, &mut cursor, run.topics.flat(index, start.partition_index))?;
+                let Some(position) = positions.get_mut(handle) else { continue };
+                match start.error_code {
+                    ErrorCode::None if start.offset >= position.offset => {
+                        if self.role == Role::Tail {
+                            tally.recorder.correct_lag(now_ns(), position.offset - start.offset);
+                        }
+                        tally.checker.set_time(run.stamp_ns(now_ns()));
+                        tally.checker.skip_to(position.session, start.offset.min(position.until));
+                        (position.offset, effects.advanced) = (start.offset, true);
+                    }
+                    ErrorCode::None if run.leaders.changed() > 0 => effects.truncated.push(handle),
+                    ErrorCode::None => return Err(LoadError::Fetch { code: ErrorCode::OffsetOutOfRange }),
+                    code if code.is_retriable() && run.leaders.are_several() => effects.moved.push(handle),
+                    code => return Err(LoadError::Fetch { code }),
+                }
+            }
+        }
+        Ok(effects)
+    }
+}
+
+/// Finds a partition of a response. The search starts after the previous match, because brokers keep the request's order.
+fn find(
+    requested: &[PartitionHandle],
+    cursor: &mut usize,
+    partition: Option<usize>,
+) -> Result<PartitionHandle, LoadError> {
+    let mut order = (*cursor..requested.len()).chain(0..*cursor);
+    let index = order.find(|index| Some(requested[*index].0) == partition).ok_or(NOT_REQUESTED)?;
+    *cursor = index + 1;
+    Ok(requested[index])
+}
+
+pub(super) fn failure(code: ErrorCode, tally: &mut RunCounters) -> LoadError {
+    tally.refused(code, 1);
+    LoadError::Fetch { code }
+}

@@ -1,0 +1,64 @@
+//! The protocol logic of a consumer, without its connections to leaders.
+
+use std::net::TcpStream;
+
+use client::group::requests::MemberIdentity;
+use wire::Writer;
+
+use crate::LoadError;
+use crate::run::{RunContext, RunCounters};
+
+/// Decides what a consumer requests from each leader, and handles the responses. `node` indexes `run.leaders`.
+pub(super) trait RecordSource: std::fmt::Debug {
+    /// Whether the broker leads a partition that the consumer reads or may be assigned.
+    fn needs(&self, run: &RunContext, node: usize) -> bool;
+
+    fn on_connect(&mut self, node: usize);
+
+    fn on_disconnect(&mut self, node: usize, tally: &mut RunCounters);
+
+    /// A coordinator connection that the last tick opened.
+    fn new_coordinator_socket(&mut self) -> Option<&TcpStream>;
+
+    /// `None` outside a group.
+    fn identity(&self) -> Option<&MemberIdentity>;
+
+    /// Whether it has its partitions, so that the load can start.
+    fn is_ready(&self, run: &RunContext) -> bool;
+
+    /// Signals the start of the load.
+    fn start(&mut self) {}
+
+    /// Signals the end of the load.
+    fn drain(&mut self);
+
+    /// Whether it has nothing left to read below these offsets.
+    fn is_caught_up(&self, ends: &[i64]) -> bool;
+
+    /// When it has work to do even without a socket event.
+    fn next_due_ns(&self, now_ns: u64) -> u64;
+
+    /// Serves the group membership and timers.
+    fn tick(&mut self, run: &RunContext, tally: &mut RunCounters, now_ns: u64) -> Result<(), LoadError>;
+
+    /// When the request in flight to a leader was sent.
+    fn sent_ns(&self, node: usize) -> Option<u64>;
+
+    /// Encodes the next request to a leader into `out`, and returns whether there is one.
+    fn next_request(
+        &mut self,
+        node: usize,
+        run: &RunContext,
+        ends: &[i64],
+        out: &mut Writer,
+    ) -> Result<bool, LoadError>;
+
+    /// Handles the response to the request in flight.
+    fn receive(
+        &mut self,
+        node: usize,
+        frame: &[u8],
+        run: &RunContext,
+        tally: &mut RunCounters,
+    ) -> Result<(), LoadError>;
+}

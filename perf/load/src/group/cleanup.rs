@@ -1,0 +1,48 @@
+//! Leaves and deletes a run's groups.
+//!
+//! Every thread tries to delete a group after its own members have left. The coordinator refuses while other members
+//! remain, so the last thread succeeds without any synchronisation.
+
+use std::time::Duration;
+
+use client::group::leave;
+use client::group::requests::MemberIdentity;
+use client::{ClientError, share};
+use wire::{ErrorCode, delete_groups};
+
+use crate::coordinator::CoordinatorKey;
+use crate::run::RunContext;
+
+/// How long to retry while a coordinator is unavailable.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Blocks, and stops at the first failure so that an unreachable cluster costs only one timeout.
+pub(crate) fn leave_and_delete(
+    mut members: Vec<&MemberIdentity>,
+    run: &RunContext,
+) -> Result<(), ClientError> {
+    members.retain(|member| !member.member_id.is_empty());
+    members.sort_by_key(|member| &member.group);
+    for members in members.chunk_by(|a, b| a.group == b.group) {
+        let group = &members[0].group;
+        let key = CoordinatorKey::Group(group.clone());
+        let check = |action, code| match code {
+            ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound | ErrorCode::NonEmptyGroup => Ok(()),
+            code => key.check(action, code),
+        };
+        key.retry(RETRY_TIMEOUT, || {
+            let mut client = key.connect(&run.leaders.addresses(), &run.plan.access)?;
+            for member in members {
+                let code = match run.plan.membership {
+                    Some(membership) => leave(&mut client, member, membership.protocol)?,
+                    None => share::leave(&mut client, member)?,
+                };
+                check("leave", code)?;
+            }
+            let request = delete_groups::Request { groups_names: vec![group] };
+            let response: delete_groups::Response<'_> = client.call(&request)?;
+            response.results.iter().try_for_each(|result| check("delete", result.error_code))
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,393 @@
+//! A group member that never blocks. It applies assignments to a consumer's positions and commits them.
+//!
+//! Like Java's consumer with auto-commit, it commits all its partitions periodically and before giving any up. A revoked
+//! partition's commit carries the time of the revocation as metadata, so that the next owner can measure the pause even
+//! on another host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::TcpStream;
+use std::ops::Range;
+
+use client::group::requests::{
+    MemberIdentity, OFFSET_FETCH_BY_NAME, commit_error, committed_offsets, offset_fetch_request,
+};
+use uuid::Uuid;
+use wire::{ApiKey, ErrorCode, offset_commit, offset_fetch};
+
+use super::channel::{GroupChannel, SentRequest};
+use super::positions::{Position, Positions};
+use super::protocol::{ProtocolEvent, RebalanceProtocol};
+use super::stats::sample;
+use crate::check::ReaderGroup;
+use crate::plan::Membership;
+use crate::run::{RunContext, RunCounters};
+use crate::{LoadError, clock};
+
+/// After the load, how often a member commits and checks whether its group has finished.
+const DRAIN_POLL_NS: u64 = 100_000_000;
+
+/// A member's place in the workload.
+#[derive(Debug)]
+pub(crate) struct MemberConfig {
+    pub(crate) membership: Membership,
+    pub(crate) group_id: String,
+    pub(crate) reader_group: ReaderGroup,
+    /// Unique within the group.
+    pub(crate) index: usize,
+    /// The size of the group over all workers.
+    pub(crate) members: usize,
+    pub(crate) topics: Range<usize>,
+    /// Where partitions without a committed offset start, if not at 0.
+    pub(crate) origins: BTreeMap<usize, i64>,
+}
+
+impl MemberConfig {
+    fn origin(&self, partition: usize) -> i64 {
+        self.origins.get(&partition).copied().unwrap_or(0)
+    }
+}
+
+#[derive(Clone, Copy)]
+enum NextRequest {
+    Protocol,
+    Commit,
+    FetchOffsets,
+}
+
+#[derive(Debug)]
+pub(crate) struct Member {
+    config: MemberConfig,
+    channel: GroupChannel,
+    protocol: RebalanceProtocol,
+    /// Assigned partitions whose committed offsets are not known yet.
+    acquiring: BTreeSet<usize>,
+    /// Revoked partitions that await their last commit.
+    revoked: Vec<(usize, Position)>,
+    revoked_ns: u64,
+    /// Set from the loss of all partitions until the next assignment.
+    paused_ns: Option<u64>,
+    /// Set until the first assignment.
+    started_ns: Option<u64>,
+    commit_due_ns: u64,
+    /// Records read since the last successful commit, and how many of them the commit in flight covers.
+    uncommitted: u64,
+    committing: u64,
+    /// After the load, when to fetch the group's offsets next.
+    drain_due_ns: Option<u64>,
+    /// After the load, the group's committed offset for each subscribed partition.
+    group_offsets: Option<Vec<(usize, i64)>>,
+}
+
+impl Member {
+    pub(crate) fn new(config: MemberConfig) -> Member {
+        let (kind, group) = (config.membership.protocol, config.group_id.clone());
+        Member {
+            channel: GroupChannel::new(&group),
+            protocol: RebalanceProtocol::new(kind, group, config.index, config.topics.clone()),
+            config,
+            acquiring: BTreeSet::new(),
+            revoked: Vec::new(),
+            revoked_ns: 0,
+            paused_ns: None,
+            started_ns: Some(clock::now_ns()),
+            commit_due_ns: u64::MAX,
+            uncommitted: 0,
+            committing: 0,
+            drain_due_ns: None,
+            group_offsets: None,
+        }
+    }
+
+    pub(crate) fn identity(&self) -> &MemberIdentity {
+        self.protocol.identity()
+    }
+
+    pub(crate) fn new_socket(&mut self) -> Option<&TcpStream> {
+        self.channel.new_socket()
+    }
+
+    /// The flat indexes of all subscribed partitions.
+    pub(crate) fn subscription(&self, run: &RunContext) -> Range<usize> {
+        run.plan.partition_range(self.config.topics.clone())
+    }
+
+    /// Whether the member has the share that it will have once all members have joined.
+    pub(crate) fn is_ready(&self, positions: &Positions, run: &RunContext) -> bool {
+        let owned = positions.iter().len();
+        self.is_stable() && self.protocol.is_fair_share(owned, self.config.members, &run.topics)
+    }
+
+    fn is_stable(&self) -> bool {
+        self.protocol.is_joined() && self.acquiring.is_empty() && self.revoked.is_empty()
+    }
+
+    /// Whether the whole group has committed `ends`. The member's own positions are not enough, because a partition may
+    /// be between two owners.
+    pub(crate) fn has_group_reached(&self, ends: &[i64]) -> bool {
+        self.group_offsets
+            .as_ref()
+            .is_some_and(|offsets| offsets.iter().all(|(p, offset)| *offset >= ends[*p]))
+    }
+
+    /// Starts watching the group's progress, because the load has ended.
+    pub(crate) fn drain(&mut self) {
+        self.drain_due_ns.get_or_insert(0);
+        self.commit_due_ns = 0;
+        self.protocol.heartbeat_now();
+    }
+
+    /// Notes that a fetch moved a position.
+    pub(crate) fn on_progress(&mut self, records: u64, now_ns: u64) {
+        self.uncommitted += records;
+        if self.config.membership.commit_interval.is_zero() {
+            self.commit_due_ns = self.commit_due_ns.min(now_ns);
+        } else if self.drain_due_ns.is_some() {
+            self.commit_due_ns = self.commit_due_ns.min(now_ns + DRAIN_POLL_NS);
+        }
+    }
+
+    /// When [`Member::tick`] must be called even without a socket event.
+    pub(crate) fn next_due_ns(&self, now_ns: u64) -> u64 {
+        if self.channel.is_idle() { self.next_request().0 } else { self.channel.next_due_ns(now_ns) }
+    }
+
+    /// Handles the coordinator's response and sends the next request that is due.
+    pub(crate) fn tick(
+        &mut self,
+        positions: &mut Positions,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        now_ns: u64,
+    ) -> Result<(), LoadError> {
+        self.poll(positions, run, tally, now_ns)?;
+        let (due_ns, request) = self.next_request();
+        if !self.channel.is_idle() || due_ns > now_ns {
+            return Ok(());
+        }
+        match request {
+            NextRequest::Protocol => {
+                let owned =
+                    positions.iter().map(|(partition, _)| partition).chain(self.acquiring.iter().copied());
+                self.protocol.send(&mut self.channel, run, owned)?;
+            }
+            NextRequest::Commit => self.commit(positions, run, tally, now_ns)?,
+            NextRequest::FetchOffsets => {
+                self.channel.send(run, OFFSET_FETCH_BY_NAME, &offset_fetch_request(&self.config.group_id))?;
+            }
+        }
+        self.poll(positions, run, tally, now_ns)
+    }
+
+    /// The request that is due first, and when.
+    fn next_request(&self) -> (u64, NextRequest) {
+        if !self.revoked.is_empty() {
+            return (0, NextRequest::Commit);
+        }
+        let offsets_due_ns = if self.acquiring.is_empty() { self.drain_due_ns } else { Some(0) };
+        let requests = [
+            (self.protocol.due_ns(), NextRequest::Protocol),
+            (self.commit_due_ns, NextRequest::Commit),
+            (offsets_due_ns.unwrap_or(u64::MAX), NextRequest::FetchOffsets),
+        ];
+        requests.into_iter().min_by_key(|(due_ns, _)| *due_ns).expect("the array is not empty")
+    }
+
+    fn poll(
+        &mut self,
+        positions: &mut Positions,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        now_ns: u64,
+    ) -> Result<(), LoadError> {
+        let Some((request, frame)) = self.channel.poll(run, now_ns)? else { return Ok(()) };
+        let now_ns = clock::now_ns();
+        let measuring = tally.recorder.measures(now_ns);
+        let code = match request.api {
+            ApiKey::OffsetCommit => {
+                let code = commit_error(&request.decode(&frame)?);
+                self.on_commit(request, code, positions, tally, now_ns);
+                code
+            }
+            ApiKey::OffsetFetch => self.on_offsets(&request.decode(&frame)?, positions, run, tally),
+            _ => match self.protocol.receive(request, &frame, &run.topics, measuring, now_ns)? {
+                ProtocolEvent::Assigned(target) => {
+                    self.reassign(target, positions, tally, now_ns);
+                    if !self.revoked.is_empty() {
+                        // With KIP-848, a member that only gives up partitions does not pause.
+                        tally.recorder.rebalanced(now_ns, now_ns);
+                    }
+                    ErrorCode::None
+                }
+                ProtocolEvent::Status(code) => code,
+            },
+        };
+        let changes = self.channel.take_coordinator_changes();
+        if measuring || tally.recorder.measures(request.sent_ns) {
+            tally.group_stats.coordinator_changes += changes;
+        }
+        if code.is_err() {
+            return self.on_error(request, code, positions, tally, now_ns);
+        }
+        if self.is_stable() {
+            self.record_resumed(tally, now_ns);
+        }
+        Ok(())
+    }
+
+    fn on_error(
+        &mut self,
+        request: SentRequest,
+        code: ErrorCode,
+        positions: &mut Positions,
+        tally: &mut RunCounters,
+        now_ns: u64,
+    ) -> Result<(), LoadError> {
+        match code {
+            ErrorCode::StaleMemberEpoch => {
+                self.revoked.clear();
+                self.protocol.heartbeat_now();
+                self.commit_due_ns = now_ns;
+            }
+            ErrorCode::RebalanceInProgress
+            | ErrorCode::IllegalGeneration
+            | ErrorCode::UnknownMemberId
+            | ErrorCode::FencedMemberEpoch
+            | ErrorCode::GroupIdNotFound => {
+                if positions.iter().len() > 0 {
+                    self.paused_ns.get_or_insert(now_ns);
+                }
+                self.reassign(BTreeSet::new(), positions, tally, now_ns);
+                let may_commit = request.api == ApiKey::Heartbeat && code == ErrorCode::RebalanceInProgress;
+                if !may_commit {
+                    // The next owners read these records again.
+                    tally.recorder.correct_lag(now_ns, std::mem::take(&mut self.uncommitted) as i64);
+                    self.revoked.clear();
+                }
+                self.protocol.rejoin(code);
+            }
+            _ => self.channel.retry(request, code, now_ns)?,
+        }
+        Ok(())
+    }
+
+    /// Stops fetching the partitions outside `target`, and starts acquiring the new ones.
+    fn reassign(
+        &mut self,
+        mut target: BTreeSet<usize>,
+        positions: &mut Positions,
+        tally: &mut RunCounters,
+        now_ns: u64,
+    ) {
+        self.revoked = positions.revoke_except(|partition| target.contains(&partition));
+        self.revoked_ns = now_ns;
+        self.revoked.iter().for_each(|(_, position)| tally.checker.revoke(position.session));
+        if !self.revoked.is_empty() {
+            // With KIP-848, the next owner waits until a heartbeat confirms the revocation.
+            self.protocol.heartbeat_now();
+        }
+        target.retain(|partition| !positions.contains(*partition));
+        self.acquiring = target;
+    }
+
+    fn commit(
+        &mut self,
+        positions: &Positions,
+        run: &RunContext,
+        tally: &mut RunCounters,
+        now_ns: u64,
+    ) -> Result<(), LoadError> {
+        self.commit_due_ns = match u64::try_from(self.config.membership.commit_interval.as_nanos()) {
+            Ok(interval_ns @ 1..) => now_ns.saturating_add(interval_ns),
+            _ => u64::MAX,
+        };
+        self.committing = self.uncommitted;
+        let revoked_at = run.stamp_ns(self.revoked_ns).to_string();
+        let kept = positions.iter().map(|(flat, position)| (flat, (position, "")));
+        let revoked = self.revoked.iter().map(|(flat, position)| (*flat, (*position, revoked_at.as_str())));
+        let by_topic = run.topics.group(kept.chain(revoked), |partition_index, (position, metadata)| {
+            tally.checker.commit_sent(position.session);
+            offset_commit::Partition {
+                partition_index,
+                committed_offset: position.offset,
+                committed_metadata: Some(metadata.into()),
+                ..offset_commit::Partition::default()
+            }
+        });
+        if by_topic.is_empty() {
+            return Ok(());
+        }
+        let by_name = by_topic.into_iter().map(|(topic, partitions)| (run.topics.name(topic), partitions));
+        self.channel.send(run, offset_commit::NEWEST_BY_NAME, &self.protocol.identity().commit(by_name))
+    }
+
+    fn on_commit(
+        &mut self,
+        request: SentRequest,
+        code: ErrorCode,
+        positions: &Positions,
+        tally: &mut RunCounters,
+        now_ns: u64,
+    ) {
+        let measured = tally.recorder.measures(request.sent_ns);
+        if code.is_err() {
+            tally.group_stats.commit_errors += u64::from(measured);
+            return;
+        }
+        self.uncommitted = self.uncommitted.saturating_sub(self.committing);
+        if measured {
+            sample(&mut tally.group_stats.commit, now_ns - request.sent_ns);
+        }
+        for (_, position) in positions.iter().chain(self.revoked.drain(..)) {
+            tally.checker.commit_acknowledged(position.session);
+        }
+    }
+
+    /// Starts the acquired partitions at their committed offsets.
+    fn on_offsets(
+        &mut self,
+        response: &offset_fetch::Response<'_>,
+        positions: &mut Positions,
+        run: &RunContext,
+        tally: &mut RunCounters,
+    ) -> ErrorCode {
+        let (code, offsets) = committed_offsets(response);
+        if let Some(error) =
+            offsets.iter().map(|offset| offset.error).chain([code]).find(|code| code.is_err())
+        {
+            return error;
+        }
+        let flat = |topic, partition| run.topics.flat(run.topics.find(topic, Uuid::nil())?, partition);
+        let valid = offsets.iter().filter(|committed| committed.offset >= 0);
+        let committed: BTreeMap<_, _> =
+            valid.filter_map(|c| Some((flat(c.topic, c.partition)?, c))).collect();
+        let offset_of =
+            |partition| committed.get(&partition).map_or(self.config.origin(partition), |c| c.offset);
+        if self.drain_due_ns.is_some() {
+            self.drain_due_ns = Some(clock::now_ns() + DRAIN_POLL_NS);
+            self.group_offsets = Some(self.subscription(run).map(|p| (p, offset_of(p))).collect());
+        }
+        for partition in std::mem::take(&mut self.acquiring) {
+            let (origin, offset) = (self.config.origin(partition), offset_of(partition));
+            let session = tally.checker.assign(self.config.reader_group, partition, origin, offset);
+            positions.insert(partition, Position { session, offset, until: i64::MAX });
+            let revoked_at = committed.get(&partition).and_then(|c| c.metadata?.parse().ok());
+            self.paused_ns =
+                revoked_at.map(|stamp| run.local_ns(stamp)).into_iter().chain(self.paused_ns).min();
+            // Overwrites the revocation time, so that no later owner measures from it.
+            self.commit_due_ns = 0;
+        }
+        ErrorCode::None
+    }
+
+    fn record_resumed(&mut self, tally: &mut RunCounters, now_ns: u64) {
+        if let Some(started_ns) = self.started_ns.take() {
+            sample(&mut tally.group_stats.join, now_ns - started_ns);
+        }
+        if let Some(paused_ns) = self.paused_ns.take()
+            && (tally.recorder.measures(paused_ns) || tally.recorder.measures(now_ns))
+        {
+            sample(&mut tally.group_stats.rebalance_pause, now_ns.saturating_sub(paused_ns));
+            tally.recorder.rebalanced(paused_ns, now_ns);
+        }
+    }
+}

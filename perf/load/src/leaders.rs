@@ -1,0 +1,225 @@
+//! Tracks the leader of each flat partition.
+//!
+//! After a retriable error or a disconnect, a partition has no leader until Metadata names one. Metadata goes on naming a
+//! dead broker for a while, so the broker that failed must also respond to a new request before it leads again.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use super::LoadError;
+use super::topics::TopicsView;
+
+/// Brokers and what they lead. A broker keeps its index.
+#[derive(Debug, Default)]
+pub(super) struct Leaders {
+    nodes: Vec<(i32, String)>,
+    of: Vec<Option<usize>>,
+    led: Vec<Vec<usize>>,
+    /// When each partition found its leader again; 0 if it never lost it, `u64::MAX` while it has none.
+    found_ns: Vec<u64>,
+    offline: Vec<bool>,
+    /// Brokers that have not responded since they failed, and those of them that metadata names as leaders.
+    suspects: BTreeSet<usize>,
+    unconfirmed: BTreeSet<usize>,
+    version: u64,
+}
+
+impl Leaders {
+    /// # Errors
+    /// A partition without a leader, or a leader without an address.
+    pub(super) fn new(view: &TopicsView) -> Result<Leaders, LoadError> {
+        let partitions = view.leaders.len();
+        let (of, found_ns) = (vec![None; partitions], vec![u64::MAX; partitions]);
+        let mut leaders = Leaders { of, found_ns, offline: vec![false; partitions], ..Leaders::default() };
+        leaders.learn(view, 0);
+        if leaders.are_missing() {
+            return Err(LoadError::Unexpected { what: "a leader without an address" });
+        }
+        Ok(leaders)
+    }
+
+    /// Takes the leaders of partitions that have none, and returns whether it found any.
+    pub(super) fn learn(&mut self, view: &TopicsView, now_ns: u64) -> bool {
+        let mut known: Vec<(&i32, &String)> = view.nodes.iter().collect();
+        known.sort_unstable();
+        for (id, address) in known {
+            match self.nodes.iter_mut().find(|(node, _)| node == id) {
+                Some((_, at)) => at.clone_from(address),
+                None => self.nodes.push((*id, address.clone())),
+            }
+        }
+        let mut found = false;
+        self.unconfirmed.clear();
+        for (partition, leader) in view.leaders.iter().enumerate().take(self.of.len()) {
+            if self.of[partition].is_some() {
+                continue;
+            }
+            let named = self.nodes.iter().position(|(id, _)| id == leader);
+            self.offline[partition] = named.is_none();
+            let Some(node) = named else { continue };
+            if self.suspects.contains(&node) {
+                self.unconfirmed.insert(node);
+            } else {
+                (self.of[partition], self.found_ns[partition], found) = (named, now_ns, true);
+            }
+        }
+        self.index_by_node();
+        self.version += u64::from(found);
+        found
+    }
+
+    /// Notes that a broker has responded, and returns whether that is its first response since it failed.
+    pub(super) fn confirm(&mut self, node: usize) -> bool {
+        self.unconfirmed.remove(&node);
+        self.suspects.remove(&node)
+    }
+
+    /// Brokers that are named as leaders but have not responded since they failed.
+    pub(super) fn unconfirmed(&self) -> impl Iterator<Item = usize> {
+        self.unconfirmed.iter().copied()
+    }
+
+    /// Whether the latest metadata names no leader for the partition.
+    pub(super) fn is_offline(&self, partition: usize) -> bool {
+        self.offline[partition]
+    }
+
+    /// Changes whenever a partition loses or finds its leader.
+    pub(super) fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Forgets the leader of a partition if it is this broker.
+    pub(super) fn lose(&mut self, partition: usize, node: usize) {
+        if self.of[partition] == Some(node) {
+            (self.of[partition], self.found_ns[partition]) = (None, u64::MAX);
+            let at = self.led[node].partition_point(|led| *led < partition);
+            self.led[node].remove(at);
+            self.suspects.insert(node);
+            self.unconfirmed.insert(node);
+            self.version += 1;
+        }
+    }
+
+    fn index_by_node(&mut self) {
+        self.led = vec![Vec::new(); self.nodes.len()];
+        for (partition, leader) in self.of.iter().enumerate() {
+            if let Some(node) = leader {
+                self.led[*node].push(partition);
+            }
+        }
+    }
+
+    /// The leader's index.
+    pub(super) fn of(&self, partition: usize) -> Option<usize> {
+        self.of[partition]
+    }
+
+    /// The node ID of each partition's leader.
+    pub(super) fn ids(&self) -> impl ExactSizeIterator<Item = Option<i32>> {
+        self.of.iter().map(|leader| leader.map(|node| self.nodes[node].0))
+    }
+
+    /// The node ID and address of each broker.
+    pub(super) fn brokers(&self) -> &[(i32, String)] {
+        &self.nodes
+    }
+
+    /// The partitions that a broker leads.
+    pub(super) fn led(&self, node: usize) -> &[usize] {
+        &self.led[node]
+    }
+
+    /// The partitions within `range` that a broker leads.
+    pub(super) fn led_within(&self, node: usize, range: &Range<usize>) -> &[usize] {
+        let led = self.led(node);
+        &led[led.partition_point(|p| *p < range.start)..led.partition_point(|p| *p < range.end)]
+    }
+
+    /// Brokers, whether they lead something or not.
+    pub(super) fn nodes(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// `host:port` of a broker.
+    pub(super) fn address(&self, node: usize) -> &str {
+        &self.nodes[node].1
+    }
+
+    /// Whether there is another broker to turn to when one is gone.
+    pub(super) fn are_several(&self) -> bool {
+        self.nodes.len() > 1
+    }
+
+    /// Whether some partition has none.
+    pub(super) fn are_missing(&self) -> bool {
+        self.led.iter().map(Vec::len).sum::<usize>() < self.of.len()
+    }
+
+    /// How many partitions lost theirs at some time.
+    pub(super) fn changed(&self) -> usize {
+        self.found_ns.iter().filter(|found_ns| **found_ns > 0).count()
+    }
+
+    /// Whether the partition's current leader was still unknown at `due_ns`.
+    pub(super) fn were_missed(&self, partition: usize, due_ns: u64) -> bool {
+        due_ns <= self.found_ns[partition]
+    }
+
+    /// All addresses, current leaders first because they are most likely to be up.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        let (leading, others): (Vec<usize>, Vec<usize>) =
+            (0..self.nodes()).partition(|node| !self.led[*node].is_empty());
+        leading.into_iter().chain(others).map(|node| self.address(node).to_string()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::topics::Topics;
+
+    fn view(leaders: &[i32], nodes: &[i32]) -> TopicsView {
+        let nodes = nodes.iter().map(|id| (*id, format!("h:{id}"))).collect();
+        TopicsView {
+            topics: Topics::new(vec![Default::default()], leaders.len()),
+            leaders: leaders.to_vec(),
+            nodes,
+        }
+    }
+
+    #[test]
+    fn a_partition_has_no_leader_from_the_first_error_until_another_is_named() {
+        let mut leaders = Leaders::new(&view(&[1, 2, 1], &[1, 2, 3])).expect("leaders");
+        assert_eq!((leaders.led(0), leaders.led(1), leaders.led(2)), (&[0, 2][..], &[1][..], &[][..]));
+        leaders.lose(0, 0);
+        leaders.lose(1, 0);
+        assert_eq!((leaders.of(0), leaders.of(1), leaders.are_missing()), (None, Some(1), true));
+        assert!(leaders.were_missed(0, 500) && !leaders.were_missed(1, 500));
+        leaders.learn(&view(&[-1, 3, 3], &[2, 3]), 600);
+        assert_eq!((leaders.of(0), leaders.of(1)), (None, Some(1)), "a working leader is kept");
+        leaders.learn(&view(&[4, 2, 3], &[2, 3, 4]), 700);
+        assert_eq!((leaders.of(0), leaders.address(3), leaders.are_missing()), (Some(3), "h:4", false));
+        assert!(leaders.were_missed(0, 700) && !leaders.were_missed(0, 701));
+        assert_eq!(leaders.changed(), 1);
+    }
+
+    #[test]
+    fn a_failed_broker_leads_again_only_after_it_has_responded() {
+        let unchanged = view(&[1, 2], &[1, 2]);
+        let mut leaders = Leaders::new(&unchanged).expect("leaders");
+        leaders.lose(0, 0);
+        assert!(!leaders.learn(&view(&[-1, 2], &[2]), 5) && leaders.is_offline(0));
+        assert!(!leaders.learn(&unchanged, 6) && !leaders.is_offline(0) && leaders.unconfirmed().eq([0]));
+        leaders.confirm(0);
+        assert!(leaders.learn(&unchanged, 7) && leaders.of(0) == Some(0));
+    }
+
+    #[test]
+    fn current_leaders_are_asked_first() {
+        let mut leaders = Leaders::new(&view(&[1, 2], &[1, 2])).expect("leaders");
+        leaders.lose(0, 0);
+        assert_eq!(leaders.addresses(), ["h:2", "h:1"]);
+        assert!(Leaders::new(&view(&[1, 7], &[1])).is_err(), "broker 7 has no address");
+    }
+}

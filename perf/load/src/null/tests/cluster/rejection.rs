@@ -1,0 +1,34 @@
+//! One of the three brokers responds to every batch with an error.
+
+use super::*;
+use crate::null::NullBroker;
+
+/// Rejects batches until `is_done`, which gets the numbers of rejections and events. Returns the run's events.
+fn events(code: ErrorCode, is_done: fn(usize, usize) -> bool) -> Vec<ClusterEventKind> {
+    let cluster = Cluster::start();
+    let mut plan = crate::null::tests::plan(&NullBroker::start(false).expect("a broker in memory"));
+    plan.brokers = vec![cluster.brokers().nodes[0].to_string()];
+    (plan.partitions, plan.keys, plan.idempotence, plan.duration) = (6, 600, true, Duration::from_secs(30));
+    (plan.mode, plan.consumers, plan.read_back) = (Mode::Produce, 0, false);
+    let stop = AtomicBool::new(false);
+    let outcome = run(&plan, &stop, &mut |progress| {
+        let mut brokers = cluster.brokers();
+        let events = progress.totals.iter().flat_map(|totals| totals.events.iter()).count();
+        stop.fetch_or(is_done(brokers.rejected, events), Ordering::Relaxed);
+        brokers.rejection =
+            (progress.phase == Phase::Measure && !stop.load(Ordering::Relaxed)).then_some(code);
+    });
+    assert!(cluster.brokers().rejected > 0);
+    outcome.expect("a run").events.iter().map(|event| event.kind).collect()
+}
+
+#[test]
+fn a_leader_that_responds_with_an_error_is_not_unavailable() {
+    assert_eq!(events(ErrorCode::NotEnoughReplicas, |rejected, _| rejected > 0), []);
+}
+
+#[test]
+fn a_leader_that_metadata_no_longer_names_is_unavailable() {
+    let kinds = events(ErrorCode::LeaderNotAvailable, |_, events| events > 0);
+    assert_eq!(kinds, [ClusterEventKind::LeaderUnavailable]);
+}

@@ -1,0 +1,202 @@
+//! The outcome of a run, derived from the merged results of its slices.
+
+use std::time::Duration;
+
+use super::LoadError;
+use super::breakdown::Breakdown;
+use super::check::DataCheckCounts;
+use super::clock::wall_ms;
+use super::cluster_events::EventLog;
+use super::group::GroupStats;
+use super::plan::{Pace, Plan, WORKERS_MAX};
+use super::progress::Progress;
+use super::recorder::{Commits, Measurements};
+use super::slice_result::{SliceFailure, SliceResult};
+use super::totals::{SetupTimes, ThreadUsage};
+use super::warm::WarmUp;
+use crate::group::ShareStats;
+
+/// What clients saw of partitions that lost their leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Failover {
+    /// The number of such partitions.
+    pub partitions: usize,
+    /// The longest resulting wait for an acknowledgement, from the scheduled send.
+    pub pause: Duration,
+    /// Acknowledged records that were missing when everything was read again; `None` if it was not.
+    pub lost: Option<u64>,
+}
+
+/// The outcome of a run.
+#[derive(Debug)]
+pub struct Outcome {
+    /// Figures of the window.
+    pub measured: Measurements,
+    /// The same per broker and per partition.
+    pub breakdown: Breakdown,
+    /// Leader changes and rebalances within the window.
+    pub events: EventLog,
+    /// Unread records at the start of the window, summed over groups. It needs the counts of every worker.
+    pub start_backlog: Option<i64>,
+    /// The transaction protocol, 1 or 2, and the commits within the window.
+    pub transactions: Option<(u8, Commits)>,
+    /// Present with real consumer groups.
+    pub groups: Option<GroupStats>,
+    /// Present with share groups.
+    pub share_groups: Option<ShareStats>,
+    /// The data check, over everything sent.
+    pub findings: DataCheckCounts,
+    /// Whether the records were read and checked.
+    pub checked: bool,
+    /// Whether the check had the evidence of every worker. A worker's own outcome does not.
+    pub all_slices: bool,
+    /// Records sent, including the warm-up.
+    pub records_sent: u64,
+    /// Records acknowledged, including the warm-up.
+    pub records_acked: u64,
+    /// Records that received no response.
+    pub unanswered: u64,
+    /// Rejected records by Kafka error code.
+    pub errors: Vec<(i16, u64)>,
+    /// In an open loop: records scheduled within the window.
+    pub records_planned: u64,
+    /// Of those, the records that were late past the end of the window although the buffer had space.
+    pub records_missed: u64,
+    /// The start of the window.
+    pub started_unix_ms: i64,
+    /// Present if partitions lost their leader under load.
+    pub failover: Option<Failover>,
+    /// Present if a rule ended the warm-up.
+    pub warm_up: Option<WarmUp>,
+    /// How long it took to prepare the topics.
+    pub setup: SetupTimes,
+    /// The plan's pace, with a fraction of the maximum resolved to a rate.
+    pub pace: Pace,
+    /// That maximum.
+    pub max_records_per_s: Option<f64>,
+    /// The utilisation of each generator thread.
+    pub threads: Vec<ThreadUsage>,
+    /// Workers that did not finish, or whose final results were not given to [`merge`].
+    pub missing_workers: Vec<usize>,
+    /// The run was stopped early, or has not ended yet.
+    pub interrupted: bool,
+    /// The byte budget ended the load early.
+    pub budget_spent: bool,
+    /// The error that ended the run.
+    pub failure: Option<LoadError>,
+    /// The source of these figures, which a worker stores for [`merge`].
+    pub result: SliceResult,
+}
+
+impl Outcome {
+    /// The outcome of this process alone. If it is a worker, records that involve other workers remain unchecked.
+    pub(super) fn of_process(result: SliceResult) -> Outcome {
+        let (all_slices, missing_workers) = (result.slice.count == 1, result.absent_workers.clone());
+        Outcome::new(result, all_slices, missing_workers)
+    }
+
+    fn new(result: SliceResult, all_slices: bool, missing_workers: Vec<usize>) -> Outcome {
+        let verdict = result.evidence.as_ref().map(|evidence| evidence.verdict(all_slices));
+        let totals = result.totals.clone();
+        let failover = totals.failovers.values().max().map(|wait_ns| Failover {
+            partitions: totals.failovers.len(),
+            pause: Duration::from_nanos(totals.abandoned_wait_ns.max(*wait_ns)),
+            lost: verdict.as_ref().and_then(|verdict| verdict.read_back_lost),
+        });
+        let reported =
+            |SliceFailure { message, is_connection }| LoadError::Reported { message, is_connection };
+        Outcome {
+            measured: Measurements::of(result.timeline.intervals().collect()),
+            breakdown: totals.breakdown,
+            events: totals.events,
+            start_backlog: totals.start_backlog.filter(|_| all_slices),
+            transactions: totals.transactions,
+            groups: totals.groups,
+            share_groups: totals.share_groups,
+            checked: verdict.as_ref().is_some_and(|verdict| verdict.checked),
+            all_slices,
+            findings: verdict.map(|verdict| verdict.total).unwrap_or_default(),
+            records_sent: totals.records_sent,
+            records_acked: totals.records_acked,
+            unanswered: totals.unanswered,
+            errors: totals.errors.into_iter().collect(),
+            records_planned: totals.records_planned,
+            records_missed: totals.records_missed,
+            started_unix_ms: totals.started_unix_ms.unwrap_or_else(wall_ms),
+            failover,
+            warm_up: result.warm_up.clone(),
+            setup: totals.setup.unwrap_or_default(),
+            pace: result.pace.resolved(totals.max_records_per_s),
+            max_records_per_s: totals.max_records_per_s,
+            threads: totals.threads,
+            missing_workers,
+            interrupted: result.interrupted,
+            budget_spent: result.budget_spent,
+            failure: result.failure.clone().map(reported),
+            result,
+        }
+    }
+}
+
+/// Results that do not form one run.
+#[derive(Debug, thiserror::Error, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum MergeError {
+    #[error("there are no worker results to merge")]
+    Empty,
+    #[error("the results belong to different runs: their run IDs or worker counts differ")]
+    DifferentRuns,
+    #[error("the result of worker {0} was given more than once")]
+    Duplicate(usize),
+    #[error("a result claims to be from worker {index} of {count}, which is out of range")]
+    OutOfRange { index: usize, count: usize },
+}
+
+/// Joins the results of workers, in any order. Workers without a final result are listed as missing.
+pub fn merge(mut results: Vec<SliceResult>) -> Result<Outcome, MergeError> {
+    results.sort_by_key(|result| result.slice.index);
+    if results
+        .windows(2)
+        .any(|pair| (pair[0].run_id, pair[0].slice.count) != (pair[1].run_id, pair[1].slice.count))
+    {
+        return Err(MergeError::DifferentRuns);
+    }
+    if let Some(pair) = results.windows(2).find(|pair| pair[0].slice == pair[1].slice) {
+        return Err(MergeError::Duplicate(pair[0].slice.index));
+    }
+    let last = results.last().ok_or(MergeError::Empty)?.slice;
+    if last.index >= last.count || last.count > WORKERS_MAX {
+        return Err(MergeError::OutOfRange { index: last.index, count: last.count });
+    }
+    let has_finished = |index| results.iter().any(|result| result.slice.index == index && result.finished);
+    let missing: Vec<_> = (0..last.count).filter(|index| !has_finished(*index)).collect();
+    let mut sum = results.remove(0);
+    results.into_iter().for_each(|result| sum.add(result));
+    Ok(Outcome::new(sum, missing.is_empty(), missing))
+}
+
+/// Accumulates progress reports in bounded memory, to give an outcome while the run continues.
+#[derive(Clone, Debug)]
+pub struct PartialRun(SliceResult);
+
+impl PartialRun {
+    /// A run that has measured nothing yet.
+    #[must_use]
+    pub fn new(plan: &Plan) -> PartialRun {
+        PartialRun(SliceResult::new(plan))
+    }
+
+    /// Must be called with every report.
+    pub fn add(&mut self, progress: &Progress) {
+        self.0.add_intervals(progress);
+        if let Some(totals) = &progress.totals {
+            self.0.totals.clone_from(totals);
+        }
+    }
+
+    /// The run up to its last completed interval, marked as interrupted and unchecked.
+    #[must_use]
+    pub fn outcome(&self) -> Outcome {
+        Outcome { interrupted: true, ..Outcome::of_process(self.0.clone()) }
+    }
+}

@@ -1,0 +1,299 @@
+//! Creates, describes and deletes the topics of a run, many per request.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Instant;
+
+use client::access::ConnectionConfig;
+use client::setup::{
+    LEADERS_POLL, LEADERS_TIMEOUT, NO_LEADER, TIMEOUT_MS, TopicMetadata, await_topic, check,
+    configs_by_topic, creation_request, describe_topics, grow_topic, refused, topic_configs,
+};
+use client::{Client, ClientError};
+use wire::{ApiKey, ErrorCode, create_topics, delete_topics, list_offsets};
+
+use super::check::{Retention, TopicRetention};
+use super::plan::Plan;
+use super::topics::{Topics, TopicsView};
+
+/// Kafka's controller rejects a request that results in more than 10,000 metadata records. Each topic, partition and
+/// config is one record.
+const RECORDS_PER_REQUEST: usize = 9_000;
+
+/// Few enough for a broker that handles topics one at a time to respond within the request timeout.
+const TOPICS_PER_REQUEST: usize = 200;
+
+/// More than a record's key and framing, a batch header of its own and a codec's framing add to its value in the log.
+const RECORD_OVERHEAD_BYTES_MAX: usize = 256;
+
+/// More than the size of a transaction marker. A partition gets at most one per record.
+const MARKER_BYTES_MAX: usize = 128;
+
+/// Creates all of the plan's topics, and fails if one exists. After a failure, it deletes the topics whose creation the
+/// broker confirmed, and no others.
+pub fn create(client: &mut Client, plan: &Plan) -> Result<(), ClientError> {
+    let mut created = Vec::new();
+    let mut by_count: BTreeMap<usize, Vec<String>> = BTreeMap::new();
+    for (topic, name) in plan.topic_names().into_iter().enumerate() {
+        by_count.entry(plan.partition_count(topic)).or_default().push(name);
+    }
+    let result =
+        by_count.iter().try_for_each(|(count, names)| create_each(client, plan, names, *count, &mut created));
+    if result.is_err() && !created.is_empty() {
+        // The failure may have broken the connection.
+        let deleted = Client::connect_any(&plan.brokers, &plan.access)
+            .and_then(|mut client| delete(&mut client, &created));
+        if let Err(error) = deleted {
+            eprintln!(
+                "warning: up to {} new topics, starting with {}, were left behind: {error}",
+                created.len(),
+                created[0]
+            );
+        }
+    }
+    result
+}
+
+fn create_each(
+    client: &mut Client,
+    plan: &Plan,
+    names: &[String],
+    partitions: usize,
+    created: &mut Vec<String>,
+) -> Result<(), ClientError> {
+    let can_grow = client.versions().of(ApiKey::CreatePartitions).is_some();
+    let initial = if can_grow { partitions.min(RECORDS_PER_REQUEST) } else { partitions };
+    let per_request = RECORDS_PER_REQUEST / (1 + initial + plan.topic_configs.len());
+    for names in names.chunks(per_request.clamp(1, TOPICS_PER_REQUEST)) {
+        let request = creation_request(names, initial as i32, plan.replication, &plan.topic_configs);
+        let response: create_topics::Response<'_> = client.call(&request)?;
+        let (failed, new): (Vec<_>, Vec<_>) =
+            response.topics.into_iter().partition(|t| t.error_code.is_err());
+        let new: Vec<String> =
+            names.iter().filter(|name| new.iter().any(|t| t.name == **name)).cloned().collect();
+        created.extend_from_slice(&new);
+        if let Some(topic) = failed.into_iter().next() {
+            return check(
+                format!("cannot create topic {}", topic.name),
+                topic.error_code,
+                topic.error_message,
+            );
+        }
+        for name in &new {
+            for count in (initial..partitions).step_by(RECORDS_PER_REQUEST) {
+                // Until it has leaders, the topic may be unknown to the next request.
+                await_topic(client, name, Some(count as i32))?;
+                grow_topic(client, name, (count + RECORDS_PER_REQUEST).min(partitions) as i32)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Deletes topics. A topic that cannot be deleted does not keep the others from being deleted.
+pub fn delete(client: &mut Client, names: &[String]) -> Result<(), ClientError> {
+    let mut result = Ok(());
+    for names in names.chunks(TOPICS_PER_REQUEST) {
+        let request = client::setup::deletion_request(client, names);
+        let response: delete_topics::Response<'_> = client.call(&request)?;
+        for topic in response.responses {
+            let what = format!("cannot delete topic {}", topic.name.unwrap_or_default());
+            result = result.and(check(what, topic.error_code, topic.error_message));
+        }
+    }
+    result
+}
+
+/// The partition count of existing topics, which must be the same for all of them.
+pub fn existing_partitions(client: &mut Client, names: &[String]) -> Result<usize, ClientError> {
+    let (described, _) = describe_topics(client, names)?;
+    let count = described.first().map_or(0, |topic| topic.leaders.len());
+    for (name, topic) in names.iter().zip(&described) {
+        check(format!("cannot describe topic {name}"), topic.error, None::<String>)?;
+        if topic.leaders.len() != count {
+            return Err(wrong_partition_count(name, topic, count));
+        }
+    }
+    Ok(count)
+}
+
+/// Fails unless the topics are known not to be compacted. Test records would replace records with the same keys.
+pub(super) fn check_not_compacted(client: &mut Client, names: &[String]) -> Result<(), ClientError> {
+    for name in names {
+        let configs = topic_configs(client, name, &["cleanup.policy"])?;
+        if configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
+            let detail = "it is compacted, so test records could replace its records; use another topic";
+            return Err(refused(format!("cannot load topic {name}"), ErrorCode::InvalidConfig, Some(detail)));
+        }
+    }
+    Ok(())
+}
+
+/// The topics' effective cleanup settings, including inherited ones. The plan's fill in what the broker does not report.
+pub(super) fn retention(client: &mut Client, plan: &Plan, starts: &[i64]) -> Retention {
+    let names = plan.topic_names();
+    let mut reported = HashMap::new();
+    let described = names.chunks(TOPICS_PER_REQUEST).try_for_each(|names| {
+        configs_by_topic(client, names, &TopicRetention::CONFIGS).map(|configs| reported.extend(configs))
+    });
+    if let Err(error) = described {
+        eprintln!("note    cannot read the topic's retention ({error}); expired records may count as lost");
+    }
+    let marker_bytes = if plan.transaction.is_some() { MARKER_BYTES_MAX } else { 0 };
+    // A codec can expand incompressible values slightly.
+    let record_bytes_max =
+        (plan.sizes.max + plan.sizes.max / 100 + RECORD_OVERHEAD_BYTES_MAX + marker_bytes) as u64;
+    let topics = names.iter().enumerate().map(|(topic, name)| {
+        let configs = plan.topic_configs.iter().cloned().chain(reported.remove(name).unwrap_or_default());
+        (
+            plan.partition_count(topic),
+            TopicRetention::new(&configs.collect(), record_bytes_max, plan.existing_topic),
+        )
+    });
+    Retention::new(topics, starts)
+}
+
+/// The log end offsets from the current leaders, or none if they are unavailable.
+pub(super) fn final_offsets(plan: &Plan, topics: &Topics) -> Vec<i64> {
+    Client::connect_any(&plan.brokers, &plan.access)
+        .and_then(|mut client| refresh(&mut client, topics))
+        .and_then(|view| end_offsets(&view, &plan.access))
+        .unwrap_or_else(|error| {
+            eprintln!("note    cannot read the log end offsets ({error}); lost records may count as expired");
+            Vec::new()
+        })
+}
+
+fn wrong_partition_count(name: &str, topic: &TopicMetadata, expected: usize) -> ClientError {
+    let detail = format!(
+        "it has {} partitions, but every topic of this run must have {expected}",
+        topic.leaders.len()
+    );
+    refused(format!("cannot load topic {name}"), ErrorCode::InvalidPartitions, Some(detail))
+}
+
+/// Waits until every partition of the plan's topics has a leader.
+pub fn await_leaders(client: &mut Client, plan: &Plan) -> Result<TopicsView, ClientError> {
+    let names = plan.topic_names();
+    let deadline = Instant::now() + LEADERS_TIMEOUT;
+    loop {
+        let (described, nodes) = describe_topics(client, &names)?;
+        let mut pending = None;
+        for (index, (name, topic)) in names.iter().zip(&described).enumerate() {
+            let partitions = plan.partition_count(index);
+            if !is_ready(name, topic, partitions, plan)? {
+                pending = Some((name, partitions));
+            }
+        }
+        let Some((name, partitions)) = pending else {
+            let ids = described.iter().map(|topic| topic.id);
+            let topics = Topics::with_counts(names.into_iter().zip(ids).collect(), |topic| {
+                plan.partition_count(topic)
+            });
+            return Ok(flatten(topics, described, nodes));
+        };
+        if Instant::now() > deadline {
+            let what = format!(
+                "topic {name} does not have {partitions} partitions with a leader after {LEADERS_TIMEOUT:?}"
+            );
+            return Err(refused(what, ErrorCode::LeaderNotAvailable, None::<String>));
+        }
+        std::thread::sleep(LEADERS_POLL);
+    }
+}
+
+/// Whether all partitions have a leader; an error if waiting cannot help.
+fn is_ready(name: &str, topic: &TopicMetadata, partitions: usize, plan: &Plan) -> Result<bool, ClientError> {
+    if !plan.existing_topic && topic.error == ErrorCode::UnknownTopicOrPartition {
+        return Ok(false);
+    }
+    topic.check(name)?;
+    let count = topic.leaders.len();
+    // A large topic grows in steps, and a broker's metadata may lag.
+    let may_grow = count < partitions && (!plan.existing_topic || count == 0);
+    if count != partitions && !may_grow {
+        return Err(wrong_partition_count(name, topic, partitions));
+    }
+    Ok(count == partitions && !topic.leaders.contains(&NO_LEADER))
+}
+
+/// The current leaders of the run's topics.
+pub fn refresh(client: &mut Client, topics: &Topics) -> Result<TopicsView, ClientError> {
+    let (described, nodes) = describe_topics(client, topics.names())?;
+    topics.names().iter().zip(&described).try_for_each(|(name, topic)| topic.check(name))?;
+    Ok(flatten(topics.clone(), described, nodes))
+}
+
+fn flatten(topics: Topics, described: Vec<TopicMetadata>, nodes: HashMap<i32, String>) -> TopicsView {
+    let leaders = described.into_iter().enumerate().flat_map(|(index, mut topic)| {
+        topic.leaders.resize(topics.partition_count(index), NO_LEADER);
+        topic.leaders
+    });
+    TopicsView { leaders: leaders.collect(), topics, nodes }
+}
+
+/// The high watermark of each flat partition. Follows leader changes and waits for leaders that are not ready.
+pub fn end_offsets(view: &TopicsView, access: &ConnectionConfig) -> Result<Vec<i64>, ClientError> {
+    let deadline = Instant::now() + LEADERS_TIMEOUT;
+    let brokers: Vec<String> = view.nodes.values().cloned().collect();
+    let mut view = view.clone();
+    let mut ends = vec![None; view.leaders.len()];
+    loop {
+        for node in view.nodes.keys() {
+            match list_ends(&view, *node, access, &mut ends) {
+                Err(error) if error.is_connection() && Instant::now() < deadline => {}
+                listed => listed?,
+            }
+        }
+        let Some(missing) = ends.iter().position(Option::is_none) else {
+            return Ok(ends.into_iter().flatten().collect());
+        };
+        if Instant::now() > deadline {
+            return Err(no_end_offset(&view.topics, missing, ErrorCode::LeaderNotAvailable));
+        }
+        std::thread::sleep(LEADERS_POLL);
+        view = refresh(&mut Client::connect_any(&brokers, access)?, &view.topics)?;
+    }
+}
+
+fn no_end_offset(topics: &Topics, flat: usize, code: ErrorCode) -> ClientError {
+    let (topic, partition) = topics.locate(flat);
+    let what = format!("cannot get the end offset of partition {partition} of topic {}", topics.name(topic));
+    refused(what, code, None::<String>)
+}
+
+/// Fills in the missing end offsets of the partitions that one broker leads.
+fn list_ends(
+    view: &TopicsView,
+    node: i32,
+    access: &ConnectionConfig,
+    ends: &mut [Option<i64>],
+) -> Result<(), ClientError> {
+    let missing = (0..ends.len()).filter(|flat| view.leaders[*flat] == node && ends[*flat].is_none());
+    let grouped =
+        view.topics.group(missing.map(|flat| (flat, list_offsets::LATEST)), |partition_index, timestamp| {
+            list_offsets::Partition { partition_index, timestamp, ..Default::default() }
+        });
+    if grouped.is_empty() {
+        return Ok(());
+    }
+    let topic = |(topic, partitions)| list_offsets::Topic { name: view.topics.name(topic), partitions };
+    let topics = grouped.into_iter().map(topic).collect();
+    let request =
+        list_offsets::Request { replica_id: -1, isolation_level: 0, topics, timeout_ms: TIMEOUT_MS };
+    let mut client = Client::connect(&view.nodes[&node], access)?;
+    let response: list_offsets::Response<'_> = client.call(&request)?;
+    for listed in &response.topics {
+        let topic = view.topics.find(&listed.name, Default::default());
+        for partition in &listed.partitions {
+            let Some(flat) = topic.and_then(|t| view.topics.flat(t, partition.partition_index)) else {
+                continue;
+            };
+            match partition.error_code {
+                ErrorCode::None => ends[flat] = Some(partition.offset),
+                code if code.is_retriable() => {}
+                code => return Err(no_end_offset(&view.topics, flat, code)),
+            }
+        }
+    }
+    Ok(())
+}

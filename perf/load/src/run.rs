@@ -1,0 +1,287 @@
+//! What the producers and consumers of one thread share: the run's context and its counters.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use client::Versions;
+use wire::{ApiKey, ErrorCode};
+
+use super::LoadError;
+use super::batch_template::Filler;
+use super::buffers::Buffers;
+use super::check::{Checker, Ledgers, SentSequences};
+use super::clock::CommonClock;
+use super::group::GroupStats;
+use super::keys::Keys;
+use super::leaders::Leaders;
+use super::plan::{Mode, Pace, Plan};
+use super::recorder::{Commits, Recorder};
+use super::topics::{Topics, TopicsView};
+use super::totals::{SetupTimes, ThreadUsage, Totals};
+use super::traffic::ThreadTraffic;
+use crate::group::ShareStats;
+
+/// Settings and metadata that clients read. Each thread has its own copy.
+#[derive(Debug)]
+pub(super) struct RunContext {
+    pub(super) plan: Plan,
+    /// Written into every stamp.
+    pub(super) id: u32,
+    clock: CommonClock,
+    /// The current pace. A preload is a closed loop whatever the plan says.
+    pub(super) pace: Pace,
+    /// This thread stops sending at this many bytes.
+    pub(super) bytes_max: u64,
+    pub(super) topics: Topics,
+    pub(super) produce_version: i16,
+    pub(super) fetch_version: i16,
+    /// `None` if the broker does not support ListOffsets.
+    pub(super) offsets_version: Option<i16>,
+    /// `None` if the broker does not support share groups.
+    pub(super) share_fetch_version: Option<i16>,
+    /// `None` in a run without transactions.
+    pub(super) transactions: Option<TransactionProtocol>,
+    pub(super) leaders: Leaders,
+    pub(super) filler: Filler,
+    pub(super) keys: Keys,
+    pub(super) traffic: Rc<ThreadTraffic>,
+    pub(super) buffers: Buffers,
+}
+
+impl RunContext {
+    pub(super) fn new(
+        plan: &Plan,
+        id: u32,
+        clock: CommonClock,
+        view: &TopicsView,
+        versions: &Versions,
+    ) -> Result<RunContext, LoadError> {
+        if view.leaders.len() != plan.total_partitions() {
+            return Err(LoadError::Unexpected { what: "topic metadata with an unexpected partition count" });
+        }
+        let version = |api| versions.of(api).ok_or(LoadError::NoVersion { api });
+        let transactions = plan.transaction.map(|_| TransactionProtocol::choose(versions)).transpose()?;
+        Ok(RunContext {
+            plan: plan.clone(),
+            id,
+            clock,
+            pace: plan.pace,
+            bytes_max: u64::MAX,
+            topics: view.topics.clone(),
+            produce_version: transactions
+                .map_or(version(ApiKey::Produce)?, |protocol| protocol.produce_version),
+            fetch_version: version(ApiKey::Fetch)?,
+            offsets_version: versions.of(ApiKey::ListOffsets),
+            share_fetch_version: versions.of(ApiKey::ShareFetch),
+            transactions,
+            leaders: Leaders::new(view)?,
+            filler: Filler::new(plan),
+            keys: Keys::new(plan.keys, plan.key_spread),
+            traffic: Rc::default(),
+            buffers: Buffers::default(),
+        })
+    }
+
+    /// Converts a monotonic time to the workers' common clock.
+    pub(super) fn stamp_ns(&self, local_ns: u64) -> u64 {
+        self.clock.common_ns(local_ns)
+    }
+
+    /// The inverse of [`RunContext::stamp_ns`].
+    pub(super) fn local_ns(&self, stamp_ns: u64) -> u64 {
+        self.clock.local_ns(stamp_ns)
+    }
+
+    /// The prefix lets one ACL pattern cover topics and groups. The run ID keeps other groups safe from deletion.
+    pub(super) fn group_id(&self, prefix: &str, index: usize) -> String {
+        format!("{prefix}-{:08x}-g{index}", self.id)
+    }
+
+    /// It begins with the topic, so that one prefix serves the ACLs of both.
+    pub(super) fn transactional_id(&self, producer: usize) -> String {
+        format!("{}-{producer}", self.plan.topic)
+    }
+}
+
+/// The versions of requests, by which a broker tells the two protocols of transactions apart.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TransactionProtocol {
+    pub(super) produce_version: i16,
+    pub(super) end_version: i16,
+    /// Of AddPartitionsToTxn; `None` in the second protocol, where a partition joins with its first batch (KIP-890).
+    pub(super) add_version: Option<i16>,
+}
+
+impl TransactionProtocol {
+    /// The second where the cluster has it, as Java's client chooses.
+    pub(super) fn choose(versions: &Versions) -> Result<TransactionProtocol, LoadError> {
+        // The last versions that clients send in the first.
+        const PRODUCE: i16 = 11;
+        const END: i16 = 4;
+        const ADD: i16 = 3;
+        let of = |api| versions.of(api).ok_or(LoadError::NoVersion { api });
+        let (produce_version, end_version) = (of(ApiKey::Produce)?, of(ApiKey::EndTxn)?);
+        if versions.transactions >= 2 && produce_version > PRODUCE && end_version > END {
+            return Ok(TransactionProtocol { produce_version, end_version, add_version: None });
+        }
+        Ok(TransactionProtocol {
+            produce_version: produce_version.min(PRODUCE),
+            end_version: end_version.min(END),
+            add_version: Some(of(ApiKey::AddPartitionsToTxn)?.min(ADD)),
+        })
+    }
+
+    /// 1 or 2.
+    pub(super) fn number(self) -> u8 {
+        if self.add_version.is_some() { 1 } else { 2 }
+    }
+}
+
+/// What one thread counts.
+#[derive(Debug)]
+pub(super) struct RunCounters {
+    pub(super) recorder: Recorder,
+    pub(super) commits: Commits,
+    pub(super) group_stats: GroupStats,
+    pub(super) share_stats: ShareStats,
+    pub(super) checker: Checker,
+    pub(super) ledgers: Ledgers,
+    pub(super) setup: Option<SetupTimes>,
+    pub(super) max_records_per_s: Option<f64>,
+    /// For the live lag: records read up to the last report, and preloaded records that no group will read.
+    pub(super) records_consumed: u64,
+    pub(super) records_skipped: u64,
+    /// Acknowledged end offset of each partition.
+    pub(super) ends: Vec<i64>,
+    pub(super) records_sent: u64,
+    pub(super) bytes_sent: u64,
+    pub(super) records_acked: u64,
+    /// Records that received no response.
+    pub(super) unanswered: u64,
+    /// Requests and records refused, by error code.
+    pub(super) errors: BTreeMap<i16, u64>,
+    /// Partitions whose leader rejected a request, with that broker's index and the time since which it owed a response.
+    pub(super) strays: Vec<(usize, usize, u64)>,
+    /// The same index and time for brokers that disconnected or timed out.
+    pub(super) failed_brokers: BTreeMap<usize, u64>,
+    /// Partitions that lost their leader under load, and the longest time that a batch of each waited for a response, ns.
+    pub(super) waits: BTreeMap<usize, u64>,
+    /// The longest wait of a batch that was given up.
+    pub(super) abandoned_wait_ns: u64,
+    window: std::ops::Range<u64>,
+    /// Records planned within the window.
+    pub(super) records_planned: u64,
+    /// Of those, the records that were late past the end of the window although the buffer had space.
+    pub(super) records_missed: u64,
+    pub(super) wall_ms: i64,
+}
+
+impl RunCounters {
+    pub(super) fn new(run: &RunContext) -> RunCounters {
+        let (run_id, plan) = (run.id, &run.plan);
+        let mut recorder = Recorder::new(u64::MAX, u64::MAX, plan.interval);
+        recorder.observe_leaders(&run.leaders, 0);
+        RunCounters {
+            recorder,
+            commits: Commits::new(),
+            group_stats: GroupStats::default(),
+            share_stats: ShareStats::default(),
+            checker: Checker::new(run_id, plan.producers, plan.existing_topic),
+            ledgers: Ledgers::default(),
+            setup: None,
+            max_records_per_s: None,
+            records_consumed: 0,
+            records_skipped: 0,
+            ends: vec![0; plan.total_partitions()],
+            records_sent: 0,
+            bytes_sent: 0,
+            records_acked: 0,
+            unanswered: 0,
+            errors: BTreeMap::new(),
+            strays: Vec::new(),
+            failed_brokers: BTreeMap::new(),
+            waits: BTreeMap::new(),
+            abandoned_wait_ns: 0,
+            window: u64::MAX..u64::MAX,
+            records_planned: 0,
+            records_missed: 0,
+            wall_ms: super::clock::wall_ms(),
+        }
+    }
+
+    /// From now on, what is planned in `window` is measured.
+    pub(super) fn open_window(&mut self, window: std::ops::Range<u64>) {
+        self.recorder.open_window(window.clone());
+        self.window = window;
+    }
+
+    /// Grows whenever a record is sent, acknowledged or read.
+    pub(super) fn records_moved(&self) -> u64 {
+        self.records_sent + self.records_acked + self.checker.records_read()
+    }
+
+    pub(super) fn totals(&self, run: &RunContext, usage: ThreadUsage) -> Totals {
+        let failed_over = (0..self.ends.len()).filter(|partition| run.leaders.were_missed(*partition, 1));
+        let started = self.window.start != u64::MAX;
+        Totals {
+            records_sent: self.records_sent,
+            records_acked: self.records_acked,
+            unanswered: self.unanswered,
+            errors: self.errors.clone(),
+            records_planned: self.records_planned,
+            records_missed: self.records_missed,
+            started_unix_ms: started.then(|| (run.stamp_ns(self.window.start) / 1_000_000) as i64),
+            transactions: run.transactions.map(|protocol| (protocol.number(), self.commits.clone())),
+            groups: run.plan.membership.map(|_| self.group_stats.clone()),
+            share_groups: run.plan.queue.map(|_| self.share_stats),
+            failovers: failed_over
+                .map(|partition| (partition, self.waits.get(&partition).copied().unwrap_or(0)))
+                .collect(),
+            abandoned_wait_ns: self.abandoned_wait_ns,
+            threads: vec![usage],
+            setup: self.setup,
+            max_records_per_s: self.max_records_per_s,
+            breakdown: self.recorder.breakdown().without_partitions(),
+            events: self.recorder.events(super::clock::now_ns()),
+            start_backlog: (run.plan.mode == Mode::Both).then(|| self.start_backlog(run.plan.groups)),
+        }
+    }
+
+    fn start_backlog(&self, groups: usize) -> i64 {
+        self.recorder.before_window().backlog_growth(groups) - self.records_skipped as i64 * groups as i64
+    }
+
+    pub(super) fn ledger(&mut self, partition: usize, producer: usize) -> &mut SentSequences {
+        self.ledgers.stream(partition, producer)
+    }
+
+    /// When measuring begins.
+    pub(super) fn window_start_ns(&self) -> u64 {
+        self.window.start
+    }
+
+    pub(super) fn planned(&mut self, due_ns: u64) {
+        self.records_planned += u64::from(self.window.contains(&due_ns));
+    }
+
+    /// A batch of a partition that had no leader was answered, or given up, after so long.
+    pub(super) fn waited(&mut self, partition: usize, ns: u64) {
+        let longest = self.waits.entry(partition).or_default();
+        *longest = ns.max(*longest);
+    }
+
+    /// Has the event loop look for new leaders of all partitions of a broker that has owed a response since `since_ns`.
+    pub(super) fn lose_broker(&mut self, node: usize, since_ns: u64) {
+        let earliest_ns = self.failed_brokers.entry(node).or_insert(since_ns);
+        *earliest_ns = since_ns.min(*earliest_ns);
+    }
+
+    /// A request of a transaction is sent again.
+    pub(super) fn retried(&mut self, now_ns: u64) {
+        self.commits.retries += u64::from(self.recorder.measures(now_ns));
+    }
+
+    pub(super) fn refused(&mut self, error: ErrorCode, records: u64) {
+        *self.errors.entry(error.code()).or_default() += records;
+    }
+}

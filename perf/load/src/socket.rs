@@ -1,0 +1,292 @@
+//! One non-blocking connection: a frame out at a time, whole frames in. It renews its login by itself.
+
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::net::TcpStream;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use client::login::{self, LoginError, SaslSession};
+use client::stream::Stream;
+
+use super::batch_template::BatchTemplate;
+use super::clock::now_ns;
+use super::delay::Delay;
+
+/// The initial receive buffer. It holds a few Produce responses, which is all that most connections need.
+const INBOX_BYTES_MIN: usize = 256;
+
+/// Up to this size, a receive buffer doubles whenever reads fill it. Beyond, it grows only for a frame that does not fit.
+const INBOX_BYTES_BUSY: usize = 64 << 10;
+
+/// A request being sent: protocol bytes around record batches that are never copied.
+#[derive(Debug, Default)]
+pub(super) struct Outgoing {
+    /// The frame without its batches.
+    pub(super) head: Vec<u8>,
+    /// Each batch with its position in `head`, in ascending order.
+    pub(super) batches: Vec<(usize, Rc<BatchTemplate>)>,
+}
+
+impl Outgoing {
+    fn slices(&self) -> Vec<IoSlice<'_>> {
+        let mut slices = Vec::with_capacity(2 * self.batches.len() + 1);
+        let mut from = 0;
+        for (at, batch) in &self.batches {
+            slices.extend([IoSlice::new(&self.head[from..*at]), IoSlice::new(batch.bytes())]);
+            from = *at;
+        }
+        slices.push(IoSlice::new(&self.head[from..]));
+        slices
+    }
+}
+
+/// How a connection ended.
+#[derive(Debug, thiserror::Error)]
+pub enum SocketError {
+    /// The system said no.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The broker hung up.
+    #[error("the broker closed the connection")]
+    Closed,
+    /// The login could not be renewed.
+    #[error(transparent)]
+    Login(#[from] LoginError),
+    /// A response longer than anything that was asked for.
+    #[error("the broker's response of {got} bytes exceeds the limit of {max}")]
+    FrameTooLarge {
+        /// Announced.
+        got: i64,
+        /// Allowed.
+        max: usize,
+    },
+}
+
+impl SocketError {
+    /// Whether the connection is gone, rather than the broker wrong.
+    pub(super) fn is_end(&self) -> bool {
+        matches!(self, SocketError::Io(_) | SocketError::Closed)
+    }
+}
+
+/// A connection that never blocks.
+#[derive(Debug)]
+pub(super) struct Socket {
+    stream: Stream,
+    session: Option<SaslSession>,
+    /// The request that waits while the login is renewed.
+    held: Option<Outgoing>,
+    out: Outgoing,
+    /// Bytes of `out` that the stream has taken; `None` when there is nothing to send.
+    sent: Option<usize>,
+    inbox: Vec<u8>,
+    start: usize,
+    end: usize,
+    frame_bytes_max: usize,
+    delay: Delay,
+}
+
+impl Socket {
+    /// Takes over a connection with no request in flight. Frames above `frame_bytes_max` are refused.
+    pub(super) fn of(
+        (stream, session): (Stream, Option<SaslSession>),
+        frame_bytes_max: usize,
+    ) -> io::Result<Socket> {
+        stream.tcp().set_nonblocking(true)?;
+        Ok(Socket {
+            stream,
+            session,
+            held: None,
+            out: Outgoing::default(),
+            sent: None,
+            inbox: vec![0; INBOX_BYTES_MIN],
+            start: 0,
+            end: 0,
+            frame_bytes_max,
+            delay: Delay::default(),
+        })
+    }
+
+    /// Adds simulated latency in each direction.
+    pub(super) fn delay(&mut self, one_way: Duration) {
+        self.delay.set(one_way);
+    }
+
+    /// Whether delayed data is due. The socket must then be flushed and filled, although epoll reports nothing.
+    pub(super) fn is_due(&self, now_ns: u64) -> bool {
+        self.next_due_ns() <= now_ns
+    }
+
+    /// When delayed data is next due, or `u64::MAX`.
+    pub(super) fn next_due_ns(&self) -> u64 {
+        self.delay.next_due_ns()
+    }
+
+    pub(super) fn stream(&self) -> &TcpStream {
+        self.stream.tcp()
+    }
+
+    /// Whether the last frame is with the kernel, so that the next may come.
+    pub(super) fn is_idle(&self) -> bool {
+        self.sent.is_none() && self.held.is_none()
+    }
+
+    /// Whether every frame is with the kernel.
+    pub(super) fn has_sent_all(&self) -> bool {
+        self.is_idle() && !self.delay.is_leaving()
+    }
+
+    /// Starts a frame; `fill` writes it over the last one's buffers.
+    ///
+    /// # Panics
+    /// If the last frame is not out yet.
+    pub(super) fn send(&mut self, fill: impl FnOnce(&mut Outgoing)) -> Result<(), SocketError> {
+        assert!(self.is_idle(), "one frame at a time");
+        self.out.head.clear();
+        fill(&mut self.out);
+        if let Some(session) = self.session.as_mut().filter(|session| session.is_due()) {
+            let handshake = Outgoing { head: session.begin(), ..Outgoing::default() };
+            self.held = Some(std::mem::replace(&mut self.out, handshake));
+        }
+        self.start()
+    }
+
+    /// Sends `out`.
+    fn start(&mut self) -> Result<(), SocketError> {
+        if self.delay.is_on() {
+            self.delay.leave(now_ns(), std::mem::take(&mut self.out));
+            return Ok(());
+        }
+        self.sent = Some(0);
+        self.flush()
+    }
+
+    /// Writes as much of the current frame as the kernel accepts.
+    pub(super) fn flush(&mut self) -> Result<(), SocketError> {
+        if self.sent.is_none()
+            && self.delay.is_leaving()
+            && let Some(frame) = self.delay.left(now_ns())
+        {
+            (self.out, self.sent) = (frame, Some(0));
+        }
+        match self.write() {
+            Err(e) if e.kind() == ErrorKind::WouldBlock => Ok(()),
+            written => Ok(written?),
+        }
+    }
+
+    fn write(&mut self) -> io::Result<()> {
+        let Some(sent) = &mut self.sent else { return Ok(()) };
+        let mut slices = self.out.slices();
+        let mut unsent = &mut slices[..];
+        IoSlice::advance_slices(&mut unsent, *sent);
+        while !unsent.is_empty() {
+            match self.stream.write_vectored(unsent) {
+                Ok(bytes) => {
+                    *sent += bytes;
+                    IoSlice::advance_slices(&mut unsent, bytes);
+                }
+                Err(e) if e.kind() == ErrorKind::Interrupted => {}
+                Err(e) => return Err(e),
+            }
+        }
+        self.stream.flush()?;
+        self.sent = None;
+        self.out.batches.clear();
+        Ok(())
+    }
+
+    /// Takes what the kernel has; false when there is nothing new.
+    pub(super) fn fill(&mut self) -> Result<bool, SocketError> {
+        if !self.delay.is_on() {
+            return self.receive();
+        }
+        while self.receive()? {}
+        Ok(self.delay.arrived(now_ns()))
+    }
+
+    /// At most one buffer full.
+    fn receive(&mut self) -> Result<bool, SocketError> {
+        if self.end == self.inbox.len() && self.end < INBOX_BYTES_BUSY {
+            self.inbox.resize(2 * self.end, 0);
+        }
+        if self.start == self.end {
+            (self.start, self.end) = (0, 0);
+        }
+        if self.end == self.inbox.len() {
+            self.make_room()?;
+        }
+        loop {
+            match self.stream.read(&mut self.inbox[self.end..]) {
+                Ok(0) => return Err(SocketError::Closed),
+                Ok(n) => {
+                    self.end += n;
+                    if self.delay.is_on() {
+                        self.delay.arrive(now_ns(), n);
+                    }
+                    return Ok(true);
+                }
+                Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(false),
+                Err(e) if e.kind() == ErrorKind::Interrupted => {}
+                Err(e) => return Err(e.into()),
+            }
+        }
+    }
+
+    fn make_room(&mut self) -> Result<(), SocketError> {
+        if self.start > 0 {
+            self.inbox.copy_within(self.start..self.end, 0);
+            (self.start, self.end) = (0, self.end - self.start);
+            return Ok(());
+        }
+        // One frame is larger than the buffer: its length is known and was checked.
+        let wanted = self.frame_bytes()?.map_or(0, |n| n + 4).max(self.inbox.len() * 2);
+        self.inbox.resize(wanted.min(self.frame_bytes_max + 4), 0);
+        assert!(self.end < self.inbox.len(), "a frame within its bound has room");
+        Ok(())
+    }
+
+    /// Length of the frame at the front, if its length field is there.
+    fn frame_bytes(&self) -> Result<Option<usize>, SocketError> {
+        let Some(field) = self.inbox[self.start..self.end].first_chunk::<4>() else { return Ok(None) };
+        let length = i32::from_be_bytes(*field);
+        match usize::try_from(length) {
+            Ok(n) if n <= self.frame_bytes_max => Ok(Some(n)),
+            _ => Err(SocketError::FrameTooLarge { got: i64::from(length), max: self.frame_bytes_max }),
+        }
+    }
+
+    /// The whole frame at the front, without its length field. Those of a login are answered here, and not shown.
+    pub(super) fn frame(&mut self) -> Result<Option<&[u8]>, SocketError> {
+        while self.held.is_some()
+            && let Some(frame) = self.front()?.map(|at| &self.inbox[at])
+            && frame.starts_with(&login::CORRELATION_ID.to_be_bytes())
+            && let Some(session) = &mut self.session
+        {
+            self.out = match session.step(frame)? {
+                Some(head) => Outgoing { head, ..Outgoing::default() },
+                None => self.held.take().expect("a request waits"),
+            };
+            self.drop_frame();
+            self.start()?;
+        }
+        Ok(self.front()?.map(|at| &self.inbox[at]))
+    }
+
+    /// Where that frame lies in the inbox.
+    fn front(&self) -> Result<Option<Range<usize>>, SocketError> {
+        let Some(length) = self.frame_bytes()? else { return Ok(None) };
+        let from = self.start + 4;
+        let here = self.end - self.delay.hidden();
+        Ok((from + length <= here).then_some(from..from + length))
+    }
+
+    /// Drops the frame at the front.
+    pub(super) fn drop_frame(&mut self) {
+        if let Ok(Some(length)) = self.frame_bytes() {
+            self.start += 4 + length;
+            assert!(self.start <= self.end, "only a whole frame is dropped");
+        }
+    }
+}
