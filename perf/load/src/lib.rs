@@ -38,6 +38,7 @@
 //! | `progress`, `totals`, `timeline`, `histogram_serde` | Live and cumulative figures that merge exactly |
 //! | `slice_result`, `outcome` | The result of a slice, and of the whole run |
 //! | `null` | An in-memory broker for measuring the generator's own limit |
+//! | `floors` | Measures the limits of the disk, loopback network and CPU |
 //! | `warm` | Ends the warm-up when two consecutive windows give similar results |
 //!
 //! Invariants:
@@ -79,6 +80,7 @@ mod delivery;
 mod event_loop;
 mod failover;
 mod first_write;
+pub mod floors;
 pub mod group;
 pub mod histogram_serde;
 pub mod interval;

@@ -4,14 +4,15 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use load::cpus::usable_cpus;
+use load::floors::budget::Budget;
+use load::floors::cores::Cores;
 
 use super::disk;
 use super::quantity::Bytes;
-use crate::default_dirs;
-use crate::exit;
-use crate::floors::{self, Budget, Cores, FloorSession};
+use crate::floors::{self, FloorSession};
 use crate::report::data::{Floors, FloorsSource};
 use crate::report::{machine, terminal, units};
+use crate::{default_dirs, exit};
 
 /// `ringlog bench floors`
 #[derive(clap::Args, Clone, Debug)]

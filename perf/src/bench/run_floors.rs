@@ -7,13 +7,15 @@ use std::time::Duration;
 use anyhow::Context;
 use client::access::ConnectionConfig;
 use load::cpus::usable_cpus;
+use load::floors::budget::Budget;
+use load::floors::cores::Cores;
 use load::interval::Counts;
 use load::null::{KEEP_BYTES_MAX, NullBroker, Options};
 use load::plan::{Acks, KeySpread, Pace, Plan};
 
 use super::{BenchArgs, disk, resolve, workload};
 use crate::exit::UsageError;
-use crate::floors::{self, Budget, Cores, FloorSession};
+use crate::floors::{self, FloorSession};
 use crate::report::data::{Floors, FloorsSource, GENERATOR_SHARE_MAX};
 use crate::report::floors::rounded;
 use crate::report::json::RunReport;

@@ -5,16 +5,17 @@ use std::path::Path;
 use std::time::Instant;
 
 use load::clock::wall_ms;
+use load::floors::budget::Budget;
+use load::floors::cores::Cores;
+use load::floors::disk::{Blocks, Flush, overwrite, sequential};
+use load::floors::echo::{Journal, Pace, echo};
+use load::floors::network::{round_trip, stream};
+use load::floors::processor::process;
+use load::floors::sample::Sample;
+use load::floors::scratch::{FileAllocation, Scratch};
 
-use super::budget::Budget;
-use super::cores::Cores;
-use super::disk::{Blocks, Flush, overwrite, sequential};
-use super::echo::{Journal, Pace, echo};
-use super::network::{round_trip, stream};
-use super::processor::process;
-use super::sample::Sample;
-use super::scratch::{FileAllocation, Scratch};
 use super::spec::{FloorSpec, Kind};
+use crate::default_dirs::create_unique_dir;
 use crate::report::data::{Floor, FloorUnit, Floors, FloorsSource};
 use crate::report::floors::rounded;
 use crate::report::json::Percentiles;
@@ -53,7 +54,8 @@ impl FloorSession {
         budget: Budget,
     ) -> io::Result<FloorSession> {
         specs.retain(|spec| cores.are_two() || !spec.spins());
-        let mut scratch = Scratch::new(dir, budget.space_bytes)?;
+        let dir = create_unique_dir(&dir.join(format!("floors-{}", std::process::id())))?;
+        let mut scratch = Scratch::new(dir, budget.space_bytes);
         if specs.iter().any(FloorSpec::needs_recycled) {
             scratch.open(FileAllocation::Recycled, false)?;
         }
@@ -151,7 +153,7 @@ fn measure(scratch: &mut Scratch, kind: Kind, cores: Cores, budget: Budget) -> i
 }
 
 fn row(spec: &FloorSpec, samples: &[Sample]) -> Floor {
-    let mut whole = Sample::new();
+    let mut whole = Sample::default();
     samples.iter().for_each(|sample| whole.append(sample));
     let headline = |sample: &Sample| match spec.unit {
         FloorUnit::MbPerS => rounded(sample.mb_per_s()),
@@ -176,9 +178,14 @@ fn row(spec: &FloorSpec, samples: &[Sample]) -> Floor {
 
 #[cfg(test)]
 mod tests {
-    use super::super::scratch::on_a_disk;
     use super::super::spec::{all, at_rate};
     use super::*;
+
+    /// Direct I/O needs a real disk. The build directory is on one, and `/tmp` may not be.
+    fn on_a_disk() -> tempfile::TempDir {
+        let binary = std::env::current_exe().expect("a test binary");
+        tempfile::tempdir_in(binary.parent().expect("in a directory")).expect("a directory on a disk")
+    }
 
     #[test]
     fn every_floor_is_measured_in_every_pass_and_nothing_is_left_behind() {

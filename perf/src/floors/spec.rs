@@ -1,12 +1,12 @@
 //! Which floors there are, and which matter for a given load.
 
+use load::floors::disk::{Flush, Transfer};
+use load::floors::echo::Pace as EchoPace;
+use load::floors::network::{Direction, Wait};
+use load::floors::processor::CpuOperation;
+use load::floors::scratch::FileAllocation;
 use load::plan::{Mode, Pace, Plan};
 
-use super::disk::{Flush, Transfer};
-use super::echo::Pace as EchoPace;
-use super::network::{Direction, Wait};
-use super::processor::CpuOperation;
-use super::scratch::FileAllocation;
 use crate::report::data::{FloorGroup, FloorUnit};
 use crate::report::units;
 

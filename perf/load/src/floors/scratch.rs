@@ -18,7 +18,7 @@ const REMOVE_PAUSE: Duration = Duration::from_millis(50);
 
 /// What a file was before the floor began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum FileAllocation {
+pub enum FileAllocation {
     /// Empty: each write extends it.
     Extending,
     /// Allocated, never written: each write converts an extent.
@@ -28,7 +28,8 @@ pub(super) enum FileAllocation {
 }
 
 impl FileAllocation {
-    pub(super) fn word(self) -> &'static str {
+    /// The name used in file names and floor IDs.
+    pub fn word(self) -> &'static str {
         match self {
             FileAllocation::Extending => "extending",
             FileAllocation::Allocated => "allocated",
@@ -39,7 +40,7 @@ impl FileAllocation {
 
 /// A directory of files for direct I/O.
 #[derive(Debug)]
-pub(super) struct Scratch {
+pub struct Scratch {
     dir: PathBuf,
     file_bytes: u64,
     made: u32,
@@ -47,19 +48,18 @@ pub(super) struct Scratch {
 }
 
 impl Scratch {
-    /// An empty directory below `parent`, which is made as well. Each file has `file_bytes`.
-    pub(super) fn new(parent: &Path, file_bytes: u64) -> io::Result<Scratch> {
-        let dir =
-            crate::default_dirs::create_unique_dir(&parent.join(format!("floors-{}", std::process::id())))?;
-        Ok(Scratch { dir, file_bytes, made: 0, recycled: None })
+    /// Takes over the empty directory `dir` and removes it on drop. Each file has `file_bytes`.
+    pub fn new(dir: PathBuf, file_bytes: u64) -> Scratch {
+        Scratch { dir, file_bytes, made: 0, recycled: None }
     }
 
-    pub(super) fn file_bytes(&self) -> u64 {
+    /// The size of each file.
+    pub fn file_bytes(&self) -> u64 {
         self.file_bytes
     }
 
     /// A file in that state, opened for direct I/O. The recycled file is one and the same each time.
-    pub(super) fn open(&mut self, space: FileAllocation, dsync: bool) -> io::Result<File> {
+    pub fn open(&mut self, space: FileAllocation, dsync: bool) -> io::Result<File> {
         let flags = OFlags::DIRECT | if dsync { OFlags::DSYNC } else { OFlags::empty() };
         let open = |path: &Path| {
             let mut options = OpenOptions::new();

@@ -32,9 +32,11 @@ const GROUP_BYTES_MAX: usize = 1 << 20;
 
 /// Where records go: a file that was written before, from its start to its end and again.
 #[derive(Debug)]
-pub(super) struct Journal {
-    pub(super) file: File,
-    pub(super) file_bytes: u64,
+pub struct Journal {
+    /// Opened for direct I/O.
+    pub file: File,
+    /// The size of the file.
+    pub file_bytes: u64,
 }
 
 /// A journal with its place.
@@ -64,7 +66,7 @@ impl JournalCursor<'_> {
 
 /// How records come.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) enum Pace {
+pub enum Pace {
     /// One at a time; the server waits for the next like this.
     One(Wait),
     /// Open loop, Poisson, whatever the server does; latency counts from the planned time.
@@ -77,7 +79,7 @@ pub(super) enum Pace {
 }
 
 /// Echoes records of `record_bytes` into `journal` for as long as `time`.
-pub(super) fn echo(
+pub fn echo(
     journal: &Journal,
     record_bytes: usize,
     pace: Pace,
@@ -113,7 +115,7 @@ mod tests {
     /// Echoes into a small file below the build directory.
     fn short(record_bytes: usize, pace: Pace) -> Sample {
         let dir = on_a_disk();
-        let mut scratch = Scratch::new(dir.path(), 4 << 20).expect("scratch space");
+        let mut scratch = Scratch::new(dir.path().to_owned(), 4 << 20);
         let file = scratch.open(FileAllocation::Recycled, false).expect("direct I/O");
         let journal = Journal { file, file_bytes: scratch.file_bytes() };
         echo(&journal, record_bytes, pace, Cores::default(), Duration::from_millis(60), 1 << 30)

@@ -4,16 +4,25 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-use crate::report::data::{LATENCY_NS_MAX, latency_histogram};
+use crate::interval::{LATENCY_NS_MAX, latency_histogram};
 
 /// Operations, bytes and time; latency of single operations where it was taken.
 #[derive(Clone, Debug)]
-pub(super) struct Sample {
-    pub(super) operations: u64,
-    pub(super) bytes: u64,
-    pub(super) wall: Duration,
+pub struct Sample {
+    /// Completed operations.
+    pub operations: u64,
+    /// Bytes transferred or processed.
+    pub bytes: u64,
+    /// Elapsed time.
+    pub wall: Duration,
     /// Nanoseconds.
-    pub(super) latency: Histogram<u64>,
+    pub latency: Histogram<u64>,
+}
+
+impl Default for Sample {
+    fn default() -> Sample {
+        Sample::new()
+    }
 }
 
 impl Sample {
@@ -45,20 +54,20 @@ impl Sample {
     }
 
     /// What another pass did at another time.
-    pub(super) fn append(&mut self, other: &Sample) {
+    pub fn append(&mut self, other: &Sample) {
         self.join(other);
         self.wall += other.wall;
     }
 
     /// 10^6 bytes per second.
-    pub(super) fn mb_per_s(&self) -> f64 {
+    pub fn mb_per_s(&self) -> f64 {
         let seconds = self.wall.as_secs_f64();
         if seconds > 0.0 { self.bytes as f64 / seconds / 1e6 } else { 0.0 }
     }
 
     /// The median, microseconds; zero without samples.
-    pub(super) fn p50_us(&self) -> f64 {
-        crate::report::quantile::value_ns(&self.latency, 0.5) as f64 / 1e3
+    pub fn p50_us(&self) -> f64 {
+        self.latency.value_at_quantile(0.5).min(self.latency.max()) as f64 / 1e3
     }
 }
 

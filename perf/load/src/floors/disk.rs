@@ -7,35 +7,36 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use load::cpus::pin;
-
 use super::aligned::AlignedBuffer;
 use super::budget::LoopLimit;
 use super::sample::Sample;
+use crate::cpus::pin;
 
 /// What is done with each block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Transfer {
+pub enum Transfer {
+    /// A direct write.
     Write,
+    /// A direct read.
     Read,
 }
 
 /// How blocks follow each other.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Blocks {
+pub struct Blocks {
     /// Bytes of one.
-    pub(super) bytes: usize,
+    pub bytes: usize,
     /// How many are under way at once.
-    pub(super) depth: usize,
+    pub depth: usize,
     /// Bytes of the file.
-    pub(super) file_bytes: u64,
+    pub file_bytes: u64,
     /// Whether to begin again at its end.
-    pub(super) again: bool,
+    pub again: bool,
 }
 
 /// How an overwrite is made durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Flush {
+pub enum Flush {
     /// By `fdatasync` after it.
     Fdatasync,
     /// By the write itself, in a file opened with `O_DSYNC`.
@@ -44,7 +45,7 @@ pub(super) enum Flush {
 
 /// Blocks one after the other, `depth` threads at once, on whatever CPU the kernel chooses: the
 /// device is asked, not a core.
-pub(super) fn sequential(
+pub fn sequential(
     file: &File,
     transfer: Transfer,
     blocks: Blocks,
@@ -85,7 +86,7 @@ pub(super) fn sequential(
 }
 
 /// One block at a time, overwritten and made durable, on `core`.
-pub(super) fn overwrite(
+pub fn overwrite(
     file: &File,
     flush: Flush,
     block_bytes: usize,

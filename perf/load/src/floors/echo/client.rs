@@ -5,14 +5,13 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use load::clock::now_ns;
-use load::schedule::{Arrivals, Schedule, ScheduleSpec};
-
 use super::super::budget::LoopLimit;
 use super::super::cores::Cores;
 use super::super::network::{SpinTimeout, TcpEndpoint, Wait};
 use super::super::sample::Sample;
 use super::{GROUP_BYTES_MAX, REPLY_BYTES};
+use crate::clock::now_ns;
+use crate::schedule::{Arrivals, Schedule, ScheduleSpec};
 
 /// Bytes on their way in a saturated echo: enough for two groups and both sockets.
 const WINDOW_BYTES: u64 = 4 << 20;

@@ -19,7 +19,7 @@ const TLS_RECORD_BYTES: usize = 16 << 10;
 
 /// What is done with each block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum CpuOperation {
+pub enum CpuOperation {
     /// CRC-32C, as batches carry it, by the crate that the broker uses; the block stays in cache.
     Checksum,
     /// A copy from and to memory.
@@ -29,7 +29,7 @@ pub(super) enum CpuOperation {
 }
 
 /// Blocks of `bytes`, one after the other, on `core`.
-pub(super) fn process(
+pub fn process(
     work: CpuOperation,
     bytes: usize,
     core: Option<usize>,

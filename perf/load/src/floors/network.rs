@@ -4,11 +4,10 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use load::cpus::pin;
-
 use super::budget::LoopLimit;
 use super::cores::Cores;
 use super::sample::Sample;
+use crate::cpus::pin;
 
 /// A request as small durable produces have it.
 pub(super) const REQUEST_BYTES: usize = 1 << 10;
@@ -27,7 +26,7 @@ const LOOKS_PER_GLANCE: u32 = 4_096;
 
 /// How an end waits for bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Wait {
+pub enum Wait {
     /// It sleeps in `recv` until the kernel wakes it.
     Block,
     /// It asks again and again and never sleeps.
@@ -36,7 +35,7 @@ pub(super) enum Wait {
 
 /// Which way a stream flows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Direction {
+pub enum Direction {
     /// From the client to the server, as produced bytes.
     In,
     /// From the server to the client, as fetched bytes.
@@ -156,7 +155,7 @@ pub(super) fn between(
 }
 
 /// One request at a time, there and back.
-pub(super) fn round_trip(server: Wait, client: Wait, cores: Cores, time: Duration) -> io::Result<Sample> {
+pub fn round_trip(server: Wait, client: Wait, cores: Cores, time: Duration) -> io::Result<Sample> {
     let serve = move |stream| {
         let mut end = TcpEndpoint::new(stream, server)?;
         let mut request = [0; REQUEST_BYTES];
@@ -186,7 +185,7 @@ pub(super) fn round_trip(server: Wait, client: Wait, cores: Cores, time: Duratio
 }
 
 /// Bytes one way, as fast as they go, in writes of `block` bytes. What counts is what arrived.
-pub(super) fn stream(
+pub fn stream(
     direction: Direction,
     block: usize,
     cores: Cores,

@@ -2,7 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 
-use load::random::Random;
+use crate::random::Random;
 
 /// What direct I/O wants of addresses, positions and lengths, on any device of today.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;

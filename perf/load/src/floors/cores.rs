@@ -1,6 +1,6 @@
 //! Who runs where.
 
-use load::cpus::usable_cpus;
+use crate::cpus::usable_cpus;
 
 /// The CPUs of the two sides; `None` runs wherever the kernel puts it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -5,10 +5,9 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, channel, sync_channel};
 
-use load::cpus::pin;
-
 use super::super::aligned::AlignedBuffer;
 use super::{GROUP_BYTES_MAX, Journal, JournalCursor, REPLY_BYTES};
+use crate::cpus::pin;
 
 /// One is received into, one is flushed, one is on its way between the two.
 const GROUPS: usize = 3;
