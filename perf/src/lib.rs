@@ -21,6 +21,9 @@
 //! This crate is a client: it runs brokers as separate processes and talks to them through the Kafka protocol and the
 //! admin endpoint. The load generator is the [`load`] crate, and the Kafka client is the [`client`] crate.
 //!
+//! Release builds optimise this crate only lightly. Code that runs per record, per request or inside a measured loop
+//! belongs in `load` or `client`, behind a function without type parameters.
+//!
 //! The `sample-reports` feature adds synthetic reports for tests and the `sample_report` example.
 
 // Declared first so that its macros apply to all other modules. Unit tests keep the standard macros, which are captured.

@@ -108,6 +108,7 @@ pub struct Versions {
 impl Versions {
     /// The highest common version of `api`.
     #[must_use]
+    #[inline]
     pub fn of(&self, api: ApiKey) -> Option<i16> {
         self.apis.get(&api).copied()
     }

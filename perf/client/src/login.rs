@@ -74,6 +74,7 @@ impl SaslSession {
     }
 
     /// Whether a login must precede the next request.
+    #[inline]
     pub fn is_due(&self) -> bool {
         self.due_ns.is_some_and(|due_ns| due_ns <= self.age_ns())
     }

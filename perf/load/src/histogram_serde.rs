@@ -1,5 +1,7 @@
 //! For `#[serde(with)]`: a histogram as Base64 of HdrHistogram's lossless V2 encoding.
 
+use std::error::Error;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hdrhistogram::Histogram;
@@ -8,24 +10,24 @@ use serde::{Deserialize, Deserializer, Serializer, de, ser};
 
 /// Writes a histogram.
 pub fn serialize<S: Serializer>(histogram: &Histogram<u64>, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&encode::<S::Error>(histogram)?)
+    serializer.serialize_str(&encode(histogram).map_err(<S::Error as ser::Error>::custom)?)
 }
 
 /// Reads a histogram, which grows as needed.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Histogram<u64>, D::Error> {
-    decode(&String::deserialize(deserializer)?)
+    decode(&String::deserialize(deserializer)?).map_err(de::Error::custom)
 }
 
-fn encode<E: ser::Error>(histogram: &Histogram<u64>) -> Result<String, E> {
+// `encode` and `decode` have no type parameters, so that they are optimised with this crate. Workers call them under load.
+fn encode(histogram: &Histogram<u64>) -> Result<String, Box<dyn Error>> {
     let mut bytes = Vec::new();
-    V2Serializer::new().serialize(histogram, &mut bytes).map_err(E::custom)?;
+    V2Serializer::new().serialize(histogram, &mut bytes)?;
     Ok(BASE64_STANDARD.encode(bytes))
 }
 
-fn decode<E: de::Error>(text: &str) -> Result<Histogram<u64>, E> {
-    let bytes = BASE64_STANDARD.decode(text).map_err(E::custom)?;
-    let mut histogram =
-        serialization::Deserializer::new().deserialize(&mut bytes.as_slice()).map_err(E::custom)?;
+fn decode(text: &str) -> Result<Histogram<u64>, Box<dyn Error>> {
+    let bytes = BASE64_STANDARD.decode(text)?;
+    let mut histogram = serialization::Deserializer::new().deserialize(&mut bytes.as_slice())?;
     histogram.auto(true);
     Ok(histogram)
 }
@@ -33,18 +35,27 @@ fn decode<E: de::Error>(text: &str) -> Result<Histogram<u64>, E> {
 /// The same for an optional histogram.
 pub(super) mod optional {
     use hdrhistogram::Histogram;
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
     pub(crate) fn serialize<S: Serializer>(
         histogram: &Option<Histogram<u64>>,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        histogram.as_ref().map(super::encode::<S::Error>).transpose()?.serialize(serializer)
+        histogram
+            .as_ref()
+            .map(super::encode)
+            .transpose()
+            .map_err(<S::Error as ser::Error>::custom)?
+            .serialize(serializer)
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Option<Histogram<u64>>, D::Error> {
-        Option::<String>::deserialize(deserializer)?.as_deref().map(super::decode).transpose()
+        Option::<String>::deserialize(deserializer)?
+            .as_deref()
+            .map(super::decode)
+            .transpose()
+            .map_err(de::Error::custom)
     }
 }

@@ -59,6 +59,13 @@ pub struct Progress {
     pub totals: Option<Box<Totals>>,
 }
 
+impl Progress {
+    /// Adds the response times to `total`. Callers run concurrently with the load, so the loop is compiled in this crate.
+    pub fn add_response_to(&self, total: &mut Histogram<u64>) {
+        *total += &self.response;
+    }
+}
+
 impl Default for Progress {
     fn default() -> Progress {
         Progress {

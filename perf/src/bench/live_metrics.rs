@@ -68,7 +68,7 @@ impl LiveMetrics {
         totals.phase = Some(progress.phase);
         totals.counts.add(&progress.counts);
         totals.lag_records = progress.lag_records;
-        totals.response += &progress.response;
+        progress.add_response_to(&mut totals.response);
     }
 
     fn totals(&self) -> MutexGuard<'_, LiveTotals> {

@@ -55,7 +55,7 @@ impl PhaseDisplay {
         self.phase_counts.add(&progress.counts);
         self.pending += progress.since;
         self.counts.add(&progress.counts);
-        self.response += &progress.response;
+        progress.add_response_to(&mut self.response);
         match &self.bar {
             Some(bar) if self.pending >= BAR_PERIOD => bar.update(&self.sample(progress)),
             None if self.pending >= LOG_PERIOD => eprintln!("{}", self.log_line(progress)),

@@ -40,6 +40,7 @@ impl Acknowledgements {
     }
 
     /// Adds offsets above all earlier ones of the partition.
+    #[inline]
     pub(super) fn add(
         &mut self,
         partition: PartitionId,
