@@ -1,6 +1,7 @@
 //! Blocking calls, one at a time: what happens before and after a load, and what the `topic`,
 //! `produce` and `consume` commands are made of.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -95,6 +96,20 @@ impl ClientError {
     pub fn is_connection(&self) -> bool {
         matches!(self, ClientError::Connect { .. } | ClientError::Io { .. })
     }
+}
+
+/// The error for a request that the broker rejected. `what` describes the request.
+pub fn refused(what: impl Into<String>, code: ErrorCode, detail: Option<String>) -> ClientError {
+    ClientError::Refused { what: what.into(), code, detail }
+}
+
+/// Turns a response's error code into a result.
+pub fn granted(
+    what: impl Into<String>,
+    code: ErrorCode,
+    detail: Option<Cow<'_, str>>,
+) -> Result<(), ClientError> {
+    if code.is_err() { Err(refused(what, code, detail.map(Cow::into_owned))) } else { Ok(()) }
 }
 
 /// The versions that a broker and this build both speak.

@@ -8,17 +8,23 @@
 //! | `stream` | Plaintext or TLS byte stream |
 //! | `login` | SASL authentication and re-authentication |
 //! | `connection` | [`Client`]: a blocking connection to one broker |
+//! | [`retry`] | Classifies errors as retriable, and spaces the attempts |
+//! | [`metadata`] | Brokers, topics and partition leaders |
+//! | [`coordinator`] | Finds the coordinator of a group or transactional ID |
 //! | [`setup`] | Blocking requests for topic administration, metadata and producer IDs |
 //! | [`group`], [`share`] | The protocols of consumer groups and share groups |
 
 pub mod access;
 pub mod address;
 mod connection;
+pub mod coordinator;
 pub mod group;
 pub mod login;
+pub mod metadata;
+pub mod retry;
 pub mod security;
 pub mod setup;
 pub mod share;
 pub mod stream;
 
-pub use connection::{CALL_TIMEOUT, Client, ClientError, Versions, connect, host_port};
+pub use connection::{CALL_TIMEOUT, Client, ClientError, Versions, connect, granted, host_port, refused};

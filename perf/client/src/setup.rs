@@ -1,7 +1,7 @@
 //! Blocking requests for topic administration, metadata and producer IDs.
 
 use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use uuid::Uuid;
 use wire::{
@@ -9,19 +9,18 @@ use wire::{
     metadata,
 };
 
-use crate::{Client, ClientError, host_port};
+use crate::metadata::{ClusterMetadata, NO_LEADER, TopicInfo, request_metadata};
+use crate::retry::Retry;
+use crate::{Client, ClientError, granted, refused};
 
 /// How long a new topic may take until every partition has a leader.
 pub const LEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How often its metadata is asked for meanwhile.
-pub const LEADERS_POLL: Duration = Duration::from_millis(20);
+const LEADERS_POLL: Duration = Duration::from_millis(20);
 
 /// How long a broker may take to create or delete a topic, ms.
 pub const TIMEOUT_MS: i32 = 30_000;
-
-/// The leader of a partition that has none.
-pub const NO_LEADER: i32 = -1;
 
 /// A topic as a client sees it.
 #[derive(Clone, Debug)]
@@ -34,14 +33,10 @@ pub struct TopicView {
     pub nodes: HashMap<i32, String>,
 }
 
-/// The error for a request that the broker rejected.
-pub fn refused(what: impl Into<String>, code: ErrorCode, detail: Option<impl Into<String>>) -> ClientError {
-    ClientError::Refused { what: what.into(), code, detail: detail.map(Into::into) }
-}
-
-/// Turns a response's error code into a result.
-pub fn check(what: String, code: ErrorCode, detail: Option<impl Into<String>>) -> Result<(), ClientError> {
-    if code.is_err() { Err(refused(what, code, detail)) } else { Ok(()) }
+/// The deadline and backoff for operations that wait for partition leaders.
+#[must_use]
+pub fn leader_retry() -> Retry {
+    Retry::within(LEADERS_TIMEOUT).every(LEADERS_POLL)
 }
 
 /// Creates a topic. `replication` −1 leaves the choice to the broker.
@@ -56,7 +51,7 @@ pub fn create_topic(
     let request = creation_request(&names, partitions, replication, configs);
     let response: create_topics::Response<'_> = client.call(&request)?;
     let of = response.topics.into_iter().next();
-    of.map_or(Ok(()), |t| check(format!("cannot create topic {name}"), t.error_code, t.error_message))
+    of.map_or(Ok(()), |t| granted(format!("cannot create topic {name}"), t.error_code, t.error_message))
 }
 
 /// CreateTopics for several topics with the same settings.
@@ -85,7 +80,7 @@ pub fn grow_topic(client: &mut Client, name: &str, count: i32) -> Result<(), Cli
     let response: create_partitions::Response<'_> = client.call(&request)?;
     let of = response.results.into_iter().next();
     of.map_or(Ok(()), |t| {
-        check(format!("cannot increase topic {name} to {count} partitions"), t.error_code, t.error_message)
+        granted(format!("cannot increase topic {name} to {count} partitions"), t.error_code, t.error_message)
     })
 }
 
@@ -108,7 +103,7 @@ pub fn delete_topic(client: &mut Client, name: &str) -> Result<(), ClientError> 
     let request = deletion_request(client, &names);
     let response: delete_topics::Response<'_> = client.call(&request)?;
     let of = response.responses.into_iter().next();
-    of.map_or(Ok(()), |t| check(format!("cannot delete topic {name}"), t.error_code, t.error_message))
+    of.map_or(Ok(()), |t| granted(format!("cannot delete topic {name}"), t.error_code, t.error_message))
 }
 
 /// Mentions a topic to the broker as a producer does: it may create it.
@@ -148,17 +143,12 @@ impl TopicMetadata {
         TopicMetadata { error, id: Uuid::nil(), leaders: Vec::new() }
     }
 
-    fn of(topic: &mut metadata::Topic<'_>) -> TopicMetadata {
-        if topic.error_code.is_err() {
-            return TopicMetadata::failed(topic.error_code);
+    fn of(topic: &TopicInfo) -> TopicMetadata {
+        if topic.error.is_err() {
+            return TopicMetadata::failed(topic.error);
         }
-        topic.partitions.sort_by_key(|p| p.partition_index);
-        let leader = |p: &metadata::Partition| if p.error_code.is_err() { NO_LEADER } else { p.leader_id };
-        TopicMetadata {
-            error: ErrorCode::None,
-            id: topic.topic_id,
-            leaders: topic.partitions.iter().map(leader).collect(),
-        }
+        let leaders = topic.partitions.iter().map(|p| p.leader).collect();
+        TopicMetadata { error: ErrorCode::None, id: topic.id, leaders }
     }
 
     /// Fails if the topic does not exist or has a permanent error.
@@ -166,7 +156,7 @@ impl TopicMetadata {
         if self.error.is_retriable() && self.error != ErrorCode::UnknownTopicOrPartition {
             return Ok(());
         }
-        check(format!("cannot describe topic {name}"), self.error, None::<String>)
+        granted(format!("cannot describe topic {name}"), self.error, None)
     }
 }
 
@@ -175,19 +165,13 @@ pub fn describe_topics(
     client: &mut Client,
     names: &[String],
 ) -> Result<(Vec<TopicMetadata>, HashMap<i32, String>), ClientError> {
-    let topics = names.iter().map(|name| metadata::RequestTopic { name: Some(name), ..Default::default() });
-    let request = metadata::Request {
-        topics: Some(topics.collect()),
-        allow_auto_topic_creation: false,
-        ..metadata::Request::default()
-    };
-    let mut response: metadata::Response<'_> = client.call(&request)?;
-    let nodes = response.brokers.iter().map(|b| (b.node_id, host_port(&b.host, b.port))).collect();
-    let mut found: HashMap<_, _> = response
-        .topics
-        .iter_mut()
-        .filter_map(|topic| Some((topic.name.take()?, TopicMetadata::of(topic))))
-        .collect();
+    let mut response = request_metadata(client, Some(names))?;
+    // A partition with an error may still name a leader, but is not ready for requests.
+    let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    partitions.filter(|p| p.error_code.is_err()).for_each(|p| p.leader_id = NO_LEADER);
+    let ClusterMetadata { brokers, topics, .. } = response.into();
+    let nodes = brokers.iter().map(|(node, broker)| (*node, broker.address())).collect();
+    let mut found: HashMap<_, _> = topics.iter().map(|t| (t.name.as_str(), TopicMetadata::of(t))).collect();
     let omitted = || TopicMetadata::failed(ErrorCode::LeaderNotAvailable);
     Ok((names.iter().map(|name| found.remove(name.as_str()).unwrap_or_else(omitted)).collect(), nodes))
 }
@@ -199,19 +183,18 @@ pub fn await_topic(
     partitions: Option<i32>,
 ) -> Result<TopicView, ClientError> {
     let all = |view: &TopicView| partitions.is_none_or(|count| view.leaders.len() == count as usize);
-    let deadline = Instant::now() + LEADERS_TIMEOUT;
+    let retry = leader_retry();
     loop {
         match view_topic(client, name) {
             Ok(Some(view)) if all(&view) => return Ok(view),
             Ok(_) | Err(ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, .. }) => {}
             Err(e) => return Err(e),
         }
-        if Instant::now() > deadline {
+        if !retry.wait() {
             let what =
                 format!("topic {name} still has partitions without a leader after {LEADERS_TIMEOUT:?}");
-            return Err(refused(what, ErrorCode::LeaderNotAvailable, None::<String>));
+            return Err(refused(what, ErrorCode::LeaderNotAvailable, None));
         }
-        std::thread::sleep(LEADERS_POLL);
     }
 }
 
@@ -221,16 +204,12 @@ pub fn producer_identity(client: &mut Client) -> Result<(i64, i16), ClientError>
         transaction_timeout_ms: i32::MAX,
         ..init_producer_id::Request::default()
     };
-    let deadline = Instant::now() + LEADERS_TIMEOUT;
-    loop {
+    // A broker of Kafka that has just started has to get its first ids from the controller.
+    let (code, producer) = leader_retry().until_ready(|| {
         let response: init_producer_id::Response = client.call(&request)?;
-        // A broker of Kafka that has just started has to get its first ids from the controller.
-        if !response.error_code.is_retriable() || Instant::now() > deadline {
-            check("cannot get a producer id".to_string(), response.error_code, None::<String>)?;
-            return Ok((response.producer_id, response.producer_epoch));
-        }
-        std::thread::sleep(LEADERS_POLL);
-    }
+        Ok((response.error_code, (response.producer_id, response.producer_epoch)))
+    })?;
+    granted("cannot get a producer id", code, None).map(|()| producer)
 }
 
 /// The effective value of some of a topic's configs, by name; those that the broker does not know
@@ -259,7 +238,7 @@ pub fn configs_by_topic(
     let mut found = HashMap::new();
     for result in response.results {
         let topic = result.resource_name.to_string();
-        check(format!("cannot describe configs of {topic}"), result.error_code, result.error_message)?;
+        granted(format!("cannot describe configs of {topic}"), result.error_code, result.error_message)?;
         let known =
             result.configs.into_iter().filter_map(|c| Some((c.name.into_owned(), c.value?.into_owned())));
         found.insert(topic, known.collect());

@@ -52,10 +52,10 @@ fn producer_ids(plan: &Plan, count: usize) -> Result<Vec<(i64, i16)>, ClientErro
             ClientError::NoCommonVersion { .. } => wire::ErrorCode::UnsupportedVersion,
             _ => return error,
         };
-        client::setup::refused(
+        client::refused(
             "cannot get a producer id",
             code,
-            Some("pass --idempotence false to run without one"),
+            Some("pass --idempotence false to run without one".to_owned()),
         )
     })
 }

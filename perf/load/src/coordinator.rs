@@ -4,11 +4,12 @@
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use client::access::ConnectionConfig;
-use client::{Client, ClientError, Versions, host_port};
-use wire::{ErrorCode, Message, RequestHeader, Writer, find_coordinator, init_producer_id};
+use client::coordinator::{CoordinatorKey, init_transactions};
+use client::retry::{BACKOFF, is_passing};
+use client::{Client, ClientError, Versions};
+use wire::{ErrorCode, Message, RequestHeader, Writer};
 
 use super::LoadError;
 use super::plan::{Plan, TRANSACTION_TIME_MAX};
@@ -22,9 +23,6 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// broker.
 pub(super) const BACKOFF_NS: u64 = 1_000_000;
 
-/// Kafka's default `retry.backoff.ms`.
-const GROUP_BACKOFF: Duration = Duration::from_millis(100);
-
 /// How often the event loop checks for the result of a lookup.
 const LOOKUP_POLL_NS: u64 = 5_000_000;
 
@@ -35,91 +33,15 @@ const RESPONSE_BYTES_MAX: usize = 128 << 20;
 const LOOKUPS_MAX: usize = 64;
 static LOOKUPS: AtomicUsize = AtomicUsize::new(0);
 
-/// Whether a request to a coordinator may succeed when it is retried.
-pub(super) fn is_passing(code: ErrorCode) -> bool {
-    code.is_retriable() || code == ErrorCode::ConcurrentTransactions
-}
-
-/// The key of a FindCoordinator request.
-#[derive(Clone, Debug)]
-pub(super) enum CoordinatorKey {
-    Transaction(String),
-    Group(String),
-}
-
-impl CoordinatorKey {
-    /// Finds the coordinator and connects to it (blocking).
-    pub(super) fn connect(
-        &self,
-        brokers: &[String],
-        access: &ConnectionConfig,
-    ) -> Result<Client, ClientError> {
-        let (key, key_type) = match self {
-            CoordinatorKey::Transaction(id) => (id.as_str(), find_coordinator::KEY_TRANSACTION),
-            CoordinatorKey::Group(id) => (id.as_str(), find_coordinator::KEY_GROUP),
-        };
-        let mut client = Client::connect_any(brokers, access)?;
-        let request = find_coordinator::Request { key, key_type, coordinator_keys: vec![key] };
-        let response: find_coordinator::Response<'_> = client.call(&request)?;
-        let (code, address) = match response.coordinators.first() {
-            Some(found) => (found.error_code, host_port(&found.host, found.port)),
-            None => (response.error_code, host_port(&response.host, response.port)),
-        };
-        self.check("find the coordinator of", code)?;
-        if address == client.address() { Ok(client) } else { Client::connect(&address, access) }
-    }
-
-    /// Turns an error code into an error that names this key.
-    pub(super) fn check(&self, action: &str, code: ErrorCode) -> Result<(), ClientError> {
-        let what = match self {
-            _ if !code.is_err() => return Ok(()),
-            CoordinatorKey::Transaction(id) => format!("cannot {action} transactional id {id}"),
-            CoordinatorKey::Group(id) => format!("cannot {action} group {id}"),
-        };
-        Err(ClientError::Refused { what, code, detail: None })
-    }
-
-    /// Retries while the coordinator is loading, moving or unreachable.
-    pub(super) fn retry<T>(
-        &self,
-        timeout: Duration,
-        mut attempt: impl FnMut() -> Result<T, ClientError>,
-    ) -> Result<T, ClientError> {
-        let deadline = Instant::now() + timeout;
-        let is_transient = |e: &ClientError| {
-            e.is_connection() || matches!(e, ClientError::Refused { code, .. } if is_passing(*code))
-        };
-        loop {
-            match attempt() {
-                Err(e) if is_transient(&e) && Instant::now() < deadline => {
-                    std::thread::sleep(self.lookup_backoff())
-                }
-                result => return result,
-            }
-        }
-    }
-
-    fn lookup_backoff(&self) -> Duration {
-        match self {
-            CoordinatorKey::Transaction(_) => Duration::from_millis(10),
-            CoordinatorKey::Group(_) => GROUP_BACKOFF,
-        }
-    }
-}
-
 /// Connects to a transaction coordinator and gets a producer ID and epoch (blocking).
 pub(super) fn register(id: &str, plan: &Plan) -> Result<(Client, (i64, i16)), ClientError> {
     let key = CoordinatorKey::Transaction(id.to_owned());
-    let request = init_producer_id::Request {
-        transactional_id: Some(id),
-        transaction_timeout_ms: 2 * TRANSACTION_TIME_MAX.as_millis() as i32,
-        ..init_producer_id::Request::default()
-    };
+    let timeout_ms = 2 * TRANSACTION_TIME_MAX.as_millis() as i32;
     key.retry(LOOKUP_TIMEOUT, || {
         let mut client = key.connect(&plan.brokers, &plan.access)?;
-        let response: init_producer_id::Response = client.call(&request)?;
-        key.check("get a producer id for", response.error_code)?;
-        Ok((client, (response.producer_id, response.producer_epoch)))
+        let (code, producer) = init_transactions(&mut client, id, timeout_ms)?;
+        key.check("get a producer id for", code)?;
+        Ok((client, producer))
     })
 }
 
@@ -223,7 +145,7 @@ impl Coordinator {
         }
         let backoff_ns = match self.key {
             CoordinatorKey::Transaction(_) => BACKOFF_NS,
-            CoordinatorKey::Group(_) => GROUP_BACKOFF.as_nanos() as u64,
+            CoordinatorKey::Group(_) => BACKOFF.as_nanos() as u64,
         };
         self.due_ns = is_passing(code).then_some(now_ns + backoff_ns);
         self.due_ns.is_some()

@@ -9,6 +9,7 @@
 use std::io;
 use std::time::Duration;
 
+use client::retry::is_passing;
 use wire::ErrorCode;
 
 use super::LoadError;
@@ -16,7 +17,7 @@ use super::accumulator::Accumulator;
 use super::batch::Batch;
 use super::clock::now_ns;
 use super::completion::{acknowledge, count_failure, give_up, release, time_request};
-use super::coordinator::{BACKOFF_NS, is_passing};
+use super::coordinator::BACKOFF_NS;
 use super::plan::Acks;
 use super::produce_connection::ProduceConnection;
 use super::run::{RunContext, RunCounters};

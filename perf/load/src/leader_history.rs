@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::setup::NO_LEADER;
+use client::metadata::NO_LEADER;
 
 use super::cluster_events::{ClusterEvent, ClusterEventKind};
 

@@ -1,14 +1,14 @@
 //! Creates, describes and deletes the topics of a run, many per request.
 
 use std::collections::{BTreeMap, HashMap};
-use std::time::Instant;
 
 use client::access::ConnectionConfig;
+use client::metadata::NO_LEADER;
 use client::setup::{
-    LEADERS_POLL, LEADERS_TIMEOUT, NO_LEADER, TIMEOUT_MS, TopicMetadata, await_topic, check,
-    configs_by_topic, creation_request, describe_topics, grow_topic, refused, topic_configs,
+    LEADERS_TIMEOUT, TIMEOUT_MS, TopicMetadata, await_topic, configs_by_topic, creation_request,
+    describe_topics, grow_topic, leader_retry, topic_configs,
 };
-use client::{Client, ClientError};
+use client::{Client, ClientError, granted, refused};
 use wire::{ApiKey, ErrorCode, create_topics, delete_topics, list_offsets};
 
 use super::check::{Retention, TopicRetention};
@@ -72,7 +72,7 @@ fn create_each(
             names.iter().filter(|name| new.iter().any(|t| t.name == **name)).cloned().collect();
         created.extend_from_slice(&new);
         if let Some(topic) = failed.into_iter().next() {
-            return check(
+            return granted(
                 format!("cannot create topic {}", topic.name),
                 topic.error_code,
                 topic.error_message,
@@ -97,7 +97,7 @@ pub fn delete(client: &mut Client, names: &[String]) -> Result<(), ClientError> 
         let response: delete_topics::Response<'_> = client.call(&request)?;
         for topic in response.responses {
             let what = format!("cannot delete topic {}", topic.name.unwrap_or_default());
-            result = result.and(check(what, topic.error_code, topic.error_message));
+            result = result.and(granted(what, topic.error_code, topic.error_message));
         }
     }
     result
@@ -108,7 +108,7 @@ pub fn existing_partitions(client: &mut Client, names: &[String]) -> Result<usiz
     let (described, _) = describe_topics(client, names)?;
     let count = described.first().map_or(0, |topic| topic.leaders.len());
     for (name, topic) in names.iter().zip(&described) {
-        check(format!("cannot describe topic {name}"), topic.error, None::<String>)?;
+        granted(format!("cannot describe topic {name}"), topic.error, None)?;
         if topic.leaders.len() != count {
             return Err(wrong_partition_count(name, topic, count));
         }
@@ -121,7 +121,8 @@ pub(super) fn check_not_compacted(client: &mut Client, names: &[String]) -> Resu
     for name in names {
         let configs = topic_configs(client, name, &["cleanup.policy"])?;
         if configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
-            let detail = "it is compacted, so test records could replace its records; use another topic";
+            let detail =
+                "it is compacted, so test records could replace its records; use another topic".to_owned();
             return Err(refused(format!("cannot load topic {name}"), ErrorCode::InvalidConfig, Some(detail)));
         }
     }
@@ -174,7 +175,7 @@ fn wrong_partition_count(name: &str, topic: &TopicMetadata, expected: usize) -> 
 /// Waits until every partition of the plan's topics has a leader.
 pub fn await_leaders(client: &mut Client, plan: &Plan) -> Result<TopicsView, ClientError> {
     let names = plan.topic_names();
-    let deadline = Instant::now() + LEADERS_TIMEOUT;
+    let retry = leader_retry();
     loop {
         let (described, nodes) = describe_topics(client, &names)?;
         let mut pending = None;
@@ -191,13 +192,12 @@ pub fn await_leaders(client: &mut Client, plan: &Plan) -> Result<TopicsView, Cli
             });
             return Ok(flatten(topics, described, nodes));
         };
-        if Instant::now() > deadline {
+        if !retry.wait() {
             let what = format!(
                 "topic {name} does not have {partitions} partitions with a leader after {LEADERS_TIMEOUT:?}"
             );
-            return Err(refused(what, ErrorCode::LeaderNotAvailable, None::<String>));
+            return Err(refused(what, ErrorCode::LeaderNotAvailable, None));
         }
-        std::thread::sleep(LEADERS_POLL);
     }
 }
 
@@ -233,24 +233,23 @@ fn flatten(topics: Topics, described: Vec<TopicMetadata>, nodes: HashMap<i32, St
 
 /// The high watermark of each flat partition. Follows leader changes and waits for leaders that are not ready.
 pub fn end_offsets(view: &TopicsView, access: &ConnectionConfig) -> Result<Vec<i64>, ClientError> {
-    let deadline = Instant::now() + LEADERS_TIMEOUT;
+    let retry = leader_retry();
     let brokers: Vec<String> = view.nodes.values().cloned().collect();
     let mut view = view.clone();
     let mut ends = vec![None; view.leaders.len()];
     loop {
         for node in view.nodes.keys() {
             match list_ends(&view, *node, access, &mut ends) {
-                Err(error) if error.is_connection() && Instant::now() < deadline => {}
+                Err(error) if error.is_connection() && !retry.is_expired() => {}
                 listed => listed?,
             }
         }
         let Some(missing) = ends.iter().position(Option::is_none) else {
             return Ok(ends.into_iter().flatten().collect());
         };
-        if Instant::now() > deadline {
+        if !retry.wait() {
             return Err(no_end_offset(&view.topics, missing, ErrorCode::LeaderNotAvailable));
         }
-        std::thread::sleep(LEADERS_POLL);
         view = refresh(&mut Client::connect_any(&brokers, access)?, &view.topics)?;
     }
 }
@@ -258,7 +257,7 @@ pub fn end_offsets(view: &TopicsView, access: &ConnectionConfig) -> Result<Vec<i
 fn no_end_offset(topics: &Topics, flat: usize, code: ErrorCode) -> ClientError {
     let (topic, partition) = topics.locate(flat);
     let what = format!("cannot get the end offset of partition {partition} of topic {}", topics.name(topic));
-    refused(what, code, None::<String>)
+    refused(what, code, None)
 }
 
 /// Fills in the missing end offsets of the partitions that one broker leads.

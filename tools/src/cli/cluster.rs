@@ -3,69 +3,16 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
+use client::coordinator::{CoordinatorKey, init_transactions};
+use client::metadata::{BrokerInfo, ClusterMetadata, NamedPartition, TopicInfo, by_leader, request_metadata};
+use client::retry::until_ready;
 use client::security::ClientProfile;
-use client::{Client, ClientError, host_port};
-use uuid::Uuid;
-use wire::{
-    ApiKey, ErrorCode, describe_log_dirs, find_coordinator, list_offsets, metadata, unregister_broker,
-};
+use client::{Client, ClientError, granted, refused};
+use wire::{ApiKey, ErrorCode, describe_log_dirs, list_offsets, unregister_broker};
 
 use super::connect::ConnectionArgs;
 use super::offsets::Offsets;
-
-/// How long a coordinator may take to be there: the first question creates the offsets topic.
-const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// How often it is asked for meanwhile.
-const COORDINATOR_POLL: Duration = Duration::from_millis(100);
-
-/// A partition by name.
-pub(super) type NamedPartition = (String, i32);
-
-/// A partition as metadata shows it.
-#[derive(Clone, Debug)]
-pub(super) struct PartitionInfo {
-    pub(super) index: i32,
-    pub(super) leader: i32,
-    pub(super) epoch: i32,
-    pub(super) replicas: Vec<i32>,
-    pub(super) isr: Vec<i32>,
-}
-
-/// A topic as metadata shows it; partitions in their order.
-#[derive(Clone, Debug)]
-pub(super) struct TopicInfo {
-    pub(super) name: String,
-    /// Zero from brokers that have none.
-    pub(super) id: Uuid,
-    pub(super) error: ErrorCode,
-    pub(super) partitions: Vec<PartitionInfo>,
-}
-
-/// A broker as metadata shows it.
-#[derive(Clone, Debug)]
-pub(super) struct BrokerInfo {
-    pub(super) host: String,
-    pub(super) port: i32,
-    pub(super) rack: Option<String>,
-}
-
-impl BrokerInfo {
-    /// Where it is.
-    pub(super) fn address(&self) -> String {
-        host_port(&self.host, self.port)
-    }
-}
-
-impl TopicInfo {
-    /// Every partition by name.
-    pub(super) fn places(&self) -> impl Iterator<Item = NamedPartition> + '_ {
-        self.partitions.iter().map(|p| (self.name.clone(), p.index))
-    }
-}
 
 /// The connections.
 pub(super) struct Cluster {
@@ -81,20 +28,6 @@ pub(super) struct Cluster {
     pub(super) controller: i32,
     /// Whether partitions end where open transactions begin: Kafka's number of an isolation level.
     pub(super) isolation_level: i8,
-}
-
-/// The broker said no.
-pub(super) fn refused(what: impl Into<String>, code: ErrorCode, detail: Option<String>) -> ClientError {
-    ClientError::Refused { what: what.into(), code, detail }
-}
-
-/// The same if the code is an error.
-pub(super) fn granted(
-    what: impl Into<String>,
-    code: ErrorCode,
-    detail: Option<Cow<'_, str>>,
-) -> Result<(), ClientError> {
-    if code.is_err() { Err(refused(what, code, detail.map(Cow::into_owned))) } else { Ok(()) }
 }
 
 impl Cluster {
@@ -182,44 +115,12 @@ impl Cluster {
     }
 
     fn ask_for_topics(&mut self, names: Option<&[String]>) -> Result<Vec<TopicInfo>, ClientError> {
-        let topics = names.map(|names| {
-            let by_name = names.iter().map(|name| metadata::RequestTopic {
-                name: Some(name.as_str()),
-                ..metadata::RequestTopic::default()
-            });
-            by_name.collect()
-        });
-        let request =
-            metadata::Request { topics, allow_auto_topic_creation: false, ..metadata::Request::default() };
-        let answer: metadata::Response<'_> = self.first.call(&request)?;
-        if answer.error_code.is_err() {
-            return Err(refused("fetch topic metadata", answer.error_code, None));
-        }
-        let member = |b: metadata::Broker<'_>| {
-            let rack = b.rack.map(Cow::into_owned);
-            (b.node_id, BrokerInfo { host: b.host.into_owned(), port: b.port, rack })
-        };
-        let members: BTreeMap<i32, BrokerInfo> = answer.brokers.into_iter().map(member).collect();
-        let (id, controller) = (answer.cluster_id.map(Cow::into_owned), answer.controller_id);
-        let partition = |p: metadata::Partition| PartitionInfo {
-            index: p.partition_index,
-            leader: p.leader_id,
-            epoch: p.leader_epoch,
-            replicas: p.replica_nodes,
-            isr: p.isr_nodes,
-        };
-        let topic = |t: metadata::Topic<'_>| TopicInfo {
-            name: t.name.unwrap_or_default().into_owned(),
-            id: t.topic_id,
-            error: t.error_code,
-            partitions: t.partitions.into_iter().map(partition).collect(),
-        };
-        let mut found: Vec<TopicInfo> = answer.topics.into_iter().map(topic).collect();
-        self.addresses = members.iter().map(|(node, member)| (*node, member.address())).collect();
-        (self.members, self.id, self.controller) = (members, id, controller);
-        found.sort_by(|a, b| a.name.cmp(&b.name));
-        found.iter_mut().for_each(|t| t.partitions.sort_by_key(|p| p.index));
-        Ok(found)
+        let response = request_metadata(&mut self.first, names)?;
+        granted("fetch topic metadata", response.error_code, None)?;
+        let ClusterMetadata { id, controller, brokers, topics } = response.into();
+        self.addresses = brokers.iter().map(|(node, broker)| (*node, broker.address())).collect();
+        (self.members, self.id, self.controller) = (brokers, id, controller);
+        Ok(topics)
     }
 
     /// The same, where every topic must exist.
@@ -314,62 +215,32 @@ impl Cluster {
 
     /// The broker that coordinates a group.
     pub(super) fn coordinator(&mut self, group: &str) -> Result<i32, ClientError> {
-        self.coordinator_of(group, find_coordinator::KEY_GROUP)
+        self.coordinator_of(&CoordinatorKey::Group(group.to_owned()))
     }
 
-    /// The broker that coordinates a group or a transactional id, by one of the constants of
-    /// [`wire::find_coordinator`].
-    pub(super) fn coordinator_of(&mut self, key: &str, key_type: i8) -> Result<i32, ClientError> {
-        let deadline = Instant::now() + COORDINATOR_TIMEOUT;
-        loop {
-            let request = find_coordinator::Request { key, key_type, coordinator_keys: vec![key] };
-            let answer: find_coordinator::Response<'_> = self.first.call(&request)?;
-            let (code, node, address) = match answer.coordinators.into_iter().next() {
-                Some(c) => (c.error_code, c.node_id, host_port(&c.host, c.port)),
-                None => (answer.error_code, answer.node_id, host_port(&answer.host, answer.port)),
-            };
-            if !code.is_err() {
-                self.addresses.insert(node, address);
-                return Ok(node);
-            }
-            if !code.is_retriable() || Instant::now() > deadline {
-                let what = if key_type == find_coordinator::KEY_GROUP { "group" } else { "transactional id" };
-                return Err(refused(format!("find the coordinator of {what} {key}"), code, None));
-            }
-            sleep(COORDINATOR_POLL);
-        }
+    /// The broker that coordinates a transactional ID.
+    pub(super) fn transaction_coordinator(&mut self, id: &str) -> Result<i32, ClientError> {
+        self.coordinator_of(&CoordinatorKey::Transaction(id.to_owned()))
     }
-}
 
-/// Asks again while the answer is that the coordinator loads, moves, or is not there yet.
-pub(super) fn until_ready<T>(
-    mut ask: impl FnMut() -> Result<(ErrorCode, T), ClientError>,
-) -> Result<(ErrorCode, T), ClientError> {
-    let deadline = Instant::now() + COORDINATOR_TIMEOUT;
-    loop {
-        let (code, answer) = ask()?;
-        if !code.is_retriable() || Instant::now() > deadline {
-            return Ok((code, answer));
-        }
-        sleep(COORDINATOR_POLL);
+    fn coordinator_of(&mut self, key: &CoordinatorKey) -> Result<i32, ClientError> {
+        let (code, node) = until_ready(|| key.find(&mut self.first))?;
+        granted(format!("find the coordinator of {key}"), code, None)?;
+        self.addresses.insert(node.id, node.address);
+        Ok(node.id)
     }
-}
 
-/// Which leader has which of the partitions; those without one go to `found` with the reason.
-pub(super) fn by_leader<T>(
-    topics: &[TopicInfo],
-    places: &[NamedPartition],
-    found: &mut HashMap<NamedPartition, Result<T, ErrorCode>>,
-) -> BTreeMap<i32, Vec<NamedPartition>> {
-    let mut out: BTreeMap<i32, Vec<NamedPartition>> = BTreeMap::new();
-    for place in places {
-        let topic = topics.iter().find(|t| t.name == place.0);
-        let partition = topic.and_then(|t| t.partitions.iter().find(|p| p.index == place.1));
-        match partition {
-            Some(p) if p.leader >= 0 => out.entry(p.leader).or_default().push(place.clone()),
-            Some(_) => drop(found.insert(place.clone(), Err(ErrorCode::LeaderNotAvailable))),
-            None => drop(found.insert(place.clone(), Err(ErrorCode::UnknownTopicOrPartition))),
-        }
+    /// Calls [`init_transactions`] on the coordinator, and retries until an open transaction has been aborted.
+    pub(super) fn take_over_transactional_id(
+        &mut self,
+        id: &str,
+        timeout_ms: i32,
+    ) -> Result<(ErrorCode, (i64, i16)), ClientError> {
+        let node = self.transaction_coordinator(id)?;
+        until_ready(|| {
+            let (code, producer) = init_transactions(self.node(node)?, id, timeout_ms)?;
+            let is_aborting = code == ErrorCode::ConcurrentTransactions;
+            Ok((if is_aborting { ErrorCode::CoordinatorLoadInProgress } else { code }, producer))
+        })
     }
-    out
 }

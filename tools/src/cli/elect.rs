@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use clap::Args;
-use client::ClientError;
+use client::metadata::{NamedPartition, PartitionInfo, TopicInfo};
+use client::{ClientError, refused};
 use serde_json::json;
 use wire::{ErrorCode, elect_leaders};
 
-use super::cluster::{Cluster, NamedPartition, PartitionInfo, TopicInfo, refused};
+use super::cluster::Cluster;
 use super::names::Topics;
 use super::output::{OutputFormat, confirm, print_json};
 

@@ -2,10 +2,9 @@
 
 use std::collections::HashMap;
 
-use client::ClientError;
+use client::metadata::NamedPartition;
+use client::{ClientError, refused};
 use wire::ErrorCode;
-
-use super::cluster::{NamedPartition, refused};
 
 /// For each partition that was asked for: its offset, or why there is none.
 #[derive(Default)]

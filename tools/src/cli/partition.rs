@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 
 use clap::{Args, Subcommand};
+use client::metadata::{NamedPartition, PartitionInfo, TopicInfo};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, NamedPartition, PartitionInfo, TopicInfo};
+use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
 use super::elect;
 use super::output::{OutputArgs, OutputFormat, print_json};

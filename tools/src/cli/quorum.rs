@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use client::metadata::{BrokerInfo, TopicInfo};
 use client::{Client, ClientError};
 use wire::{ApiKey, ErrorCode, describe_cluster, describe_quorum};
 
-use super::cluster::{BrokerInfo, Cluster, TopicInfo};
+use super::cluster::Cluster;
 
 /// What Kafka calls the topic of the metadata, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";

@@ -4,13 +4,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use client::{Client, ClientError};
+use client::{Client, ClientError, granted};
 use perf::bench::quantity::Bytes;
 use serde_json::json;
 use wire::alter_client_quotas::{self, Op};
 use wire::describe_client_quotas::{self, Component, MATCH_ANY, MATCH_DEFAULT, MATCH_EXACT};
 
-use super::cluster::{Cluster, granted};
+use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
 use super::exit::UsageError;
 use super::output::{OutputArgs, print_json};

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use client::ClientError;
+use client::metadata::NamedPartition;
+use client::{ClientError, refused};
 use wire::{ApiKey, ErrorCode, alter_partition_reassignments as alter, list_partition_reassignments as list};
 
-use super::cluster::{Cluster, NamedPartition, refused};
+use super::cluster::Cluster;
 
 /// How long the cluster may take, ms.
 const TIMEOUT_MS: i32 = 30_000;

@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 
+use client::metadata::{NamedPartition, PartitionInfo, TopicInfo};
 use load::clock::wall_ms;
 use perf::report::units;
 use serde_json::{Map, Value, json};
 use wire::{describe_log_dirs, list_offsets};
 
-use super::cluster::{Cluster, NamedPartition, PartitionInfo, TopicInfo};
+use super::cluster::Cluster;
 use super::time_lag::written_at;
 
 /// What one replica lacks.

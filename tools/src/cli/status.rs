@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write;
 
 use client::ClientError;
+use client::metadata::{BrokerInfo, NamedPartition, PartitionInfo, TopicInfo};
 use perf::color::{VerdictStyle, paint};
 use serde_json::{Value, json};
 
-use super::cluster::{BrokerInfo, Cluster, NamedPartition, PartitionInfo, TopicInfo};
+use super::cluster::Cluster;
 use super::output::print_json;
 use super::quorum::{DedicatedController, Quorum};
 use super::reassign::{OngoingReassignment, moves};

@@ -8,9 +8,10 @@ use std::collections::HashMap;
 
 use base::record::{BatchHeader, Records, payload};
 use client::ClientError;
+use client::metadata::{NamedPartition, TopicInfo, by_leader};
 use wire::{ErrorCode, List, fetch};
 
-use super::cluster::{Cluster, NamedPartition, TopicInfo, by_leader};
+use super::cluster::Cluster;
 
 /// Partitions in one fetch.
 const PARTITIONS_PER_FETCH: usize = 64;

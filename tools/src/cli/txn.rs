@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
-use client::ClientError;
+use client::retry::until_ready;
+use client::{ClientError, refused};
 use serde_json::json;
 use wire::describe_producers::ProducerState;
-use wire::{
-    ErrorCode, describe_producers, describe_transactions, find_coordinator, init_producer_id,
-    list_transactions, write_txn_markers,
-};
+use wire::{describe_producers, describe_transactions, list_transactions, write_txn_markers};
 
-use super::cluster::{Cluster, refused, until_ready};
+use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
 use super::exit::UsageError;
 use super::output::{OutputArgs, confirm, print_json};
@@ -208,7 +206,7 @@ struct TransactionDescription {
 }
 
 fn describe(cluster: &mut Cluster, id: &str) -> Result<TransactionDescription, ClientError> {
-    let node = cluster.coordinator_of(id, find_coordinator::KEY_TRANSACTION)?;
+    let node = cluster.transaction_coordinator(id)?;
     let (code, found) = until_ready(|| {
         let request = describe_transactions::Request { transactional_ids: vec![id] };
         let answer: describe_transactions::Response<'_> = cluster.node(node)?.call(&request)?;
@@ -341,18 +339,7 @@ fn hanging(
 fn fence(cluster: &mut Cluster, id: &str) -> Result<(), ClientError> {
     // Who asks for an id that nobody has would make it.
     describe(cluster, id)?;
-    let node = cluster.coordinator_of(id, find_coordinator::KEY_TRANSACTION)?;
-    let (code, ()) = until_ready(|| {
-        let request = init_producer_id::Request {
-            transactional_id: Some(id),
-            transaction_timeout_ms: TIMEOUT_MS,
-            ..Default::default()
-        };
-        let answer: init_producer_id::Response = cluster.node(node)?.call(&request)?;
-        // It is being aborted: to be asked again is what this says.
-        let busy = answer.error_code == ErrorCode::ConcurrentTransactions;
-        Ok((if busy { ErrorCode::CoordinatorLoadInProgress } else { answer.error_code }, ()))
-    })?;
+    let (code, _) = cluster.take_over_transactional_id(id, TIMEOUT_MS)?;
     if code.is_err() { Err(refused(format!("abort the transaction of {id}"), code, None)) } else { Ok(()) }
 }
 

@@ -8,12 +8,12 @@ use auth::sasl::Mechanism;
 use auth::scram::{Hash, ITERATIONS_MAX, ITERATIONS_MIN};
 use clap::{Args, Subcommand};
 use client::security::secrets;
-use client::{Client, ClientError};
+use client::{Client, ClientError, granted};
 use serde_json::json;
 use wire::alter_user_scram_credentials::{self, Deletion, Upsertion};
 use wire::{ErrorCode, describe_user_scram_credentials};
 
-use super::cluster::{Cluster, granted};
+use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
 use super::exit::UsageError;
 use super::output::{OutputArgs, confirm, print_json};

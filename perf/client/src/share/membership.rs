@@ -10,8 +10,7 @@ use wire::{ApiKey, ErrorCode};
 
 use super::session::PartitionId;
 use crate::group::requests::MemberIdentity;
-use crate::setup::refused;
-use crate::{Client, ClientError};
+use crate::{Client, ClientError, refused};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -122,5 +121,5 @@ pub fn require_support(client: &Client) -> Result<(), ClientError> {
         return Ok(());
     }
     let what = format!("{} does not support share groups", client.address());
-    Err(refused(what, ErrorCode::UnsupportedVersion, Some("upgrade all brokers of the cluster")))
+    Err(refused(what, ErrorCode::UnsupportedVersion, Some("upgrade all brokers of the cluster".to_owned())))
 }

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use wire::{ErrorCode, alter_share_group_offsets as alter, describe_share_group_offsets as describe};
 
-use crate::setup::check;
-use crate::{Client, ClientError};
+use crate::{Client, ClientError, granted};
 
 /// How far a share group has processed a partition.
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +69,7 @@ pub fn set_start_offsets<'a>(
     let response: alter::Response<'_> =
         client.call(&alter::Request { group_id, topics: topics.collect() })?;
     let what = || format!("cannot set the start offsets of share group {group_id}");
-    check(what(), response.error_code, response.error_message)?;
+    granted(what(), response.error_code, response.error_message)?;
     let mut partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
-    partitions.try_for_each(|partition| check(what(), partition.error_code, partition.error_message))
+    partitions.try_for_each(|partition| granted(what(), partition.error_code, partition.error_message))
 }

@@ -4,12 +4,13 @@ use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::time::Duration;
 
+use client::coordinator::CoordinatorKey;
 use client::{CALL_TIMEOUT, ClientError};
 use wire::{ApiKey, DecodeError, ErrorCode, Message, Reader, ResponseHeader};
 
 use crate::LoadError;
 use crate::clock::now_ns;
-use crate::coordinator::{Coordinator, CoordinatorKey};
+use crate::coordinator::Coordinator;
 use crate::run::RunContext;
 
 /// Kafka's default `session.timeout.ms`, also used as the rebalance timeout.

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
+use client::coordinator::CoordinatorKey;
 use client::group::leave;
 use client::group::requests::MemberIdentity;
 use client::{ClientError, share};
 use wire::{ErrorCode, delete_groups};
 
-use crate::coordinator::CoordinatorKey;
 use crate::run::RunContext;
 
 /// How long to retry while a coordinator is unavailable.

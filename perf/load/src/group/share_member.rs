@@ -4,13 +4,13 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use client::ClientError;
+use client::coordinator::CoordinatorKey;
 use client::share::offsets::{GroupProgress, ShareProgress, progress, progress_request, set_start_offsets};
 use client::share::{ShareMembership, require_support};
 use uuid::Uuid;
 use wire::{ApiKey, ErrorCode};
 
 use super::channel::GroupChannel;
-use crate::coordinator::CoordinatorKey;
 use crate::run::RunContext;
 use crate::{LoadError, clock};
 

@@ -9,8 +9,8 @@ mod roster;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
+use client::Client;
 use client::access::ConnectionConfig;
-use client::{Client, ClientError};
 
 use super::LoadError;
 use super::barrier::{BarrierState, SupervisorEvent};
@@ -206,9 +206,5 @@ fn workload_checksum(plan: &Plan) -> u32 {
 }
 
 fn is_retriable(error: &LoadError) -> bool {
-    match error {
-        LoadError::Client(ClientError::Refused { code, .. }) => code.is_retriable(),
-        LoadError::Client(error) => error.is_connection(),
-        _ => false,
-    }
+    matches!(error, LoadError::Client(error) if error.is_retriable())
 }

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use client::{Client, ClientError};
+use client::{Client, ClientError, granted};
 use wire::{create_acls, delete_acls, describe_acls};
 
 use super::entry::AclEntry;
-use crate::cli::cluster::granted;
 
 pub(super) fn create(client: &mut Client, entries: &BTreeSet<AclEntry>) -> Result<(), ClientError> {
     let creations = entries.iter().map(|entry| create_acls::Creation {

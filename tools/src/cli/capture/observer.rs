@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use client::ClientError;
+use client::metadata::{TopicInfo, by_leader};
 use perf::exit::PreconditionError;
 use wire::{ErrorCode, List, describe_configs, fetch, list_offsets};
 
 use super::activity::{Observation, SampleRange};
 use super::groups;
 use super::sample::{Codecs, batches};
-use crate::cli::cluster::{Cluster, TopicInfo, by_leader};
+use crate::cli::cluster::Cluster;
 use crate::cli::names::hint;
 use crate::cli::pattern::Pattern;
 

@@ -2,14 +2,14 @@
 
 use std::str::FromStr;
 
-use client::ClientError;
+use client::{ClientError, refused};
 use wire::describe_configs::RESOURCE_BROKER;
 use wire::incremental_alter_configs::{
     self, OPERATION_APPEND, OPERATION_DELETE, OPERATION_SET, OPERATION_SUBTRACT,
 };
 
 use super::settings::Resource;
-use crate::cli::cluster::{Cluster, refused};
+use crate::cli::cluster::Cluster;
 
 /// `NAME=VALUE` of a topic that is created.
 #[derive(Clone, PartialEq, Eq, Debug)]

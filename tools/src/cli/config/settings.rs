@@ -3,14 +3,14 @@
 use std::fmt;
 use std::str::FromStr;
 
-use client::ClientError;
+use client::{ClientError, refused};
 use wire::describe_configs::{
     self, RESOURCE_BROKER, RESOURCE_GROUP, RESOURCE_TOPIC, SOURCE_DEFAULT, SOURCE_DYNAMIC_BROKER,
     SOURCE_DYNAMIC_DEFAULT_BROKER, SOURCE_GROUP, SOURCE_STATIC_BROKER, SOURCE_TOPIC,
 };
 use wire::{ApiKey, list_config_resources};
 
-use crate::cli::cluster::{Cluster, refused};
+use crate::cli::cluster::Cluster;
 
 /// Resources in one request: each answer is some thousand bytes.
 const RESOURCES_PER_REQUEST: usize = 200;

@@ -12,12 +12,13 @@ use anyhow::{Context, bail};
 use client::group::assignment::{AssignedPartitions, decode_assignment, encode_assignment};
 use client::group::range_assignor::{MemberSubscription, assign};
 use client::group::requests::{MemberIdentity, commit_error};
-use client::{CALL_TIMEOUT, ClientError};
+use client::metadata::NamedPartition;
+use client::{CALL_TIMEOUT, ClientError, refused};
 use wire::stored::consumer_protocol::subscription_bytes;
 use wire::{ErrorCode, heartbeat, join_group, leave_group, offset_commit, sync_group};
 
 use super::reader::Cursor;
-use crate::cli::cluster::{Cluster, NamedPartition, refused};
+use crate::cli::cluster::Cluster;
 use crate::cli::group::view::committed;
 
 /// The session timeout.

@@ -25,12 +25,13 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use client::group::assignment::AssignedPartitions;
+use client::metadata::NamedPartition;
 use client::share::AcknowledgeType;
 
 use self::member::Member;
 use self::reader::{Cursor, Reader};
 use self::start_offset::{StartOffset, place};
-use super::cluster::{Cluster, NamedPartition};
+use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
 use super::exit::{INTERRUPTED, UsageError};
 use super::format::Format;

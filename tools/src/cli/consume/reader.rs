@@ -6,13 +6,15 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use base::record::{BatchHeader, EndMarker, HEADER_BYTES, Records, payload};
-use client::ClientError;
+use client::metadata::{NamedPartition, TopicInfo};
+use client::retry::BACKOFF;
+use client::{ClientError, refused};
 use wire::list_offsets::EARLIEST;
 use wire::{ErrorCode, List, fetch};
 
 use super::topics::{InitialPartitions, look};
 use super::{ConsumeArgs, PATIENCE};
-use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused};
+use crate::cli::cluster::Cluster;
 use crate::cli::format::{ConsumedRecord, Format};
 
 /// How long a broker may hold a fetch that has nothing to bring.
@@ -23,9 +25,6 @@ pub(super) const FETCH_BYTES: i32 = 4 << 20;
 
 /// The most that one compressed batch may inflate to.
 const INFLATED_BYTES_MAX: usize = 512 << 20;
-
-/// How long to wait until a partition may have a leader again.
-const LEADER_PAUSE: Duration = Duration::from_millis(100);
 
 /// How often to look for partitions and topics that were added. Other clients do every five minutes; nobody who follows a
 /// topic by hand waits that long …
@@ -187,12 +186,9 @@ impl<'a> Reader<'a> {
 
     /// Whether an error is that no broker answers, or that a partition has no leader, and has not been so for long.
     pub(super) fn may_wait(&mut self, error: &anyhow::Error) -> bool {
-        let passes = |error: &ClientError| match error {
-            ClientError::Refused { code, .. } => {
-                matches!(code, ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower)
-            }
-            error => error.is_connection(),
-        };
+        let is_leaderless =
+            |code| matches!(code, ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower);
+        let passes = |error: &ClientError| error.is_retriable_if(is_leaderless);
         error.chain().any(|cause| cause.downcast_ref().is_some_and(passes)) && self.tolerates_outage(error)
     }
 
@@ -243,7 +239,7 @@ impl<'a> Reader<'a> {
         }
         self.out.flush()?;
         if has_moved {
-            sleep(LEADER_PAUSE);
+            sleep(BACKOFF);
             match self.look(cluster).map_err(anyhow::Error::from) {
                 Err(e) if !self.may_wait(&e) => return Err(e),
                 _ => {}

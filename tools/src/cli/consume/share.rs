@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use base::record::Record;
-use client::ClientError;
 use client::share::{
     AcknowledgeType, Acknowledgements, PartitionId, ShareMembership, ShareSession, for_each_acquired,
     is_transient, leave, require_support,
 };
+use client::{ClientError, granted, refused};
 use wire::{ErrorCode, share_acknowledge, share_fetch, share_group_heartbeat};
 
 use super::reader::{Cursor, FETCH_BYTES, FETCH_WAIT_MS, Reader};
 use super::share_offsets::{group_progress, initialize};
 use super::start_offset::{StartOffset, place};
 use super::{ConsumeArgs, PAUSE};
-use crate::cli::cluster::{Cluster, granted, refused};
+use crate::cli::cluster::Cluster;
 use crate::cli::exit::INTERRUPTED;
 use crate::cli::format::ConsumedRecord;
 
@@ -249,8 +249,5 @@ impl ShareConsumer<'_> {
 }
 
 fn can_retry(error: &anyhow::Error) -> bool {
-    error.downcast_ref().is_some_and(|error: &ClientError| match error {
-        ClientError::Refused { code, .. } => is_transient(*code),
-        error => error.is_connection(),
-    })
+    error.downcast_ref().is_some_and(|error: &ClientError| error.is_retriable_if(is_transient))
 }

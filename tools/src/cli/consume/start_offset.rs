@@ -3,10 +3,11 @@
 use std::str::FromStr;
 
 use client::ClientError;
+use client::metadata::{NamedPartition, TopicInfo};
 use wire::list_offsets::{EARLIEST, LATEST};
 
 use super::reader::Cursor;
-use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo};
+use crate::cli::cluster::Cluster;
 use crate::cli::time_args::{TimeAgoArg, TimestampArg};
 
 /// Where to begin, in each partition.

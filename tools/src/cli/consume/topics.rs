@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 
-use client::ClientError;
+use client::metadata::{NamedPartition, TopicInfo};
+use client::{ClientError, refused};
 use wire::ErrorCode;
 
-use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused};
+use crate::cli::cluster::Cluster;
 use crate::cli::pattern::Pattern;
 
 /// The topics that these names and patterns stand for now. A name that is no pattern must be there.

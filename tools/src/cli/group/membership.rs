@@ -3,13 +3,14 @@
 use std::borrow::Cow;
 
 use client::group::assignment::{AssignedPartitions, decode_assignment};
-use client::{Client, ClientError};
+use client::retry::until_ready;
+use client::{Client, ClientError, refused};
 use wire::streams_group_describe::{Subtopology, TaskIds};
 use wire::{
     ApiKey, ErrorCode, consumer_group_describe, describe_groups, share_group_describe, streams_group_describe,
 };
 
-use crate::cli::cluster::{Cluster, refused, until_ready};
+use crate::cli::cluster::Cluster;
 
 /// The type of a share group.
 pub(in crate::cli) const SHARE: &str = "share";

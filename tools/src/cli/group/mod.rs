@@ -21,11 +21,12 @@ pub(super) mod view;
 use std::str::FromStr;
 
 use clap::{Args, Subcommand};
-use client::ClientError;
+use client::retry::until_ready;
+use client::{ClientError, refused};
 use serde_json::json;
 use wire::{ErrorCode, delete_groups, list_groups};
 
-use super::cluster::{Cluster, refused, until_ready};
+use super::cluster::Cluster;
 use super::connect::ConnectionArgs;
 use super::names::Groups;
 use super::output::{OutputArgs, confirm, print_json};

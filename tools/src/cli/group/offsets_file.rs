@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use client::metadata::NamedPartition;
 use perf::text;
 
-use crate::cli::cluster::NamedPartition;
 use crate::cli::exit::UsageError;
 
 /// A line for each of a million partitions.

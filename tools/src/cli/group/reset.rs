@@ -6,6 +6,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::{ArgGroup, Args};
+use client::metadata::{NamedPartition, TopicInfo};
+use client::refused;
+use client::retry::until_ready;
 use client::share::offsets::set_start_offsets;
 use serde_json::json;
 use wire::list_offsets::{EARLIEST, LATEST};
@@ -13,7 +16,7 @@ use wire::{ErrorCode, offset_commit};
 
 use super::selector::{PartitionSelector, places};
 use super::{membership, offsets_file, view};
-use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused, until_ready};
+use crate::cli::cluster::Cluster;
 use crate::cli::exit::UsageError;
 use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::table;

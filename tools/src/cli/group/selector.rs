@@ -2,7 +2,9 @@
 
 use std::str::FromStr;
 
-use crate::cli::cluster::{Cluster, NamedPartition};
+use client::metadata::NamedPartition;
+
+use crate::cli::cluster::Cluster;
 use crate::cli::exit::UsageError;
 use crate::cli::names::hint;
 use crate::cli::pattern::Pattern;

@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use client::ClientError;
 use client::group::requests::{OFFSET_FETCH_BY_NAME, committed_offsets, offset_fetch_request};
+use client::metadata::{NamedPartition, TopicInfo};
+use client::retry::until_ready;
 use client::share::offsets::{progress, progress_request};
+use client::{ClientError, refused};
 use load::clock::wall_ms;
 use wire::{ErrorCode, offset_fetch};
 
 use super::membership::{self, Member, Membership, SHARE};
-use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, refused, until_ready};
+use crate::cli::cluster::Cluster;
 use crate::cli::time_lag;
 
 /// A group.

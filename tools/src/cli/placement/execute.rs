@@ -3,16 +3,18 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base::NodeId;
 use client::ClientError;
+use client::metadata::NamedPartition;
+use client::retry::Retry;
 use cluster::controller::balance::{PartitionMove, steps};
 use perf::report::units;
 
 use super::survey::ClusterSurvey;
 use super::throttle::{Throttle, ThrottledMove};
-use crate::cli::cluster::{Cluster, NamedPartition};
+use crate::cli::cluster::Cluster;
 use crate::cli::elect;
 use crate::cli::reassign::{OngoingReassignment, ReassignmentTargets, moves, reassign};
 use crate::cli::table::counted;
@@ -109,17 +111,12 @@ pub(super) fn patiently<T>(
     cluster: &mut Cluster,
     mut ask: impl FnMut(&mut Cluster) -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
-    let give_up = Instant::now() + PATIENCE;
+    let retry = Retry::within(PATIENCE).every(LOOK_EVERY);
     loop {
-        let error = match ask(cluster) {
-            Ok(answer) => return Ok(answer),
-            Err(error) => error,
-        };
-        let is_later = matches!(&error, ClientError::Refused { code, .. } if code.is_retriable());
-        if !(error.is_connection() || is_later) || Instant::now() > give_up {
-            return Err(error);
+        match ask(cluster) {
+            Err(error) if error.is_retriable() && retry.wait() => {}
+            result => return result,
         }
-        sleep(LOOK_EVERY);
         cluster.rest();
         // It connects to whoever answers.
         let _ = cluster.topics(Some(&[]));

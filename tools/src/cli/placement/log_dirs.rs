@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 
 use anyhow::{bail, ensure};
-use client::ClientError;
+use client::{ClientError, granted};
 use wire::{alter_replica_log_dirs as alter, describe_log_dirs as describe};
 
 use super::execute::{LOOK_EVERY, PlanOutcome, patiently};
-use crate::cli::cluster::{Cluster, granted};
+use crate::cli::cluster::Cluster;
 
 /// How often a move is requested. A broker may forget one when it restarts.
 const ATTEMPTS_MAX: usize = 3;

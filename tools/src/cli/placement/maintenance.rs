@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
 use client::ClientError;
+use client::metadata::TopicInfo;
 use serde::Serialize;
 use wire::describe_configs::RESOURCE_BROKER;
 
 use super::execute::{LOOK_EVERY, patiently};
-use crate::cli::cluster::{Cluster, TopicInfo};
+use crate::cli::cluster::Cluster;
 use crate::cli::config::change::{ConfigChange, apply};
 use crate::cli::config::settings::{Resource, settings};
 use crate::cli::output::{OutputFormat, print_json};

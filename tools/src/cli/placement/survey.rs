@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, HashMap};
 
 use base::NodeId;
-use client::ClientError;
+use client::metadata::{NamedPartition, PartitionInfo};
+use client::{ClientError, refused};
 use cluster::controller::balance::{
     BrokerAvailability, PlannerBroker, PlannerPartition, RebalancePlan, plan, plan_decommission,
     spread_leaders, spread_replicas, usable_capacity,
 };
 use wire::{ApiKey, describe_log_dirs};
 
-use crate::cli::cluster::{Cluster, NamedPartition, PartitionInfo, refused};
+use crate::cli::cluster::Cluster;
 use crate::cli::reassign::{OngoingReassignment, moves};
 
 /// Topics whose number of replicas follows that of the brokers by itself.

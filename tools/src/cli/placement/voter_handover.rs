@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use client::ClientError;
+use client::{ClientError, refused};
 use uuid::Uuid;
 use wire::{ApiKey, ErrorCode, add_raft_voter, describe_quorum, remove_raft_voter};
 
 use super::execute::{LOOK_EVERY, PlanOutcome, patiently};
-use crate::cli::cluster::{Cluster, refused};
+use crate::cli::cluster::Cluster;
 
 /// What Kafka calls the topic of the metadata, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";

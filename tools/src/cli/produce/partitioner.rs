@@ -1,7 +1,8 @@
 //! Which partition a record goes to.
 
+use client::metadata::TopicInfo;
+
 use super::record::Record;
-use crate::cli::cluster::TopicInfo;
 use crate::cli::exit::UsageError;
 
 /// As an option says: let the key choose, whatever the lines say.

@@ -9,15 +9,17 @@ use std::time::{Duration, Instant};
 
 use base::record::{BatchBuilder, HEADER_BYTES};
 use base::{ProducerEpoch, ProducerId};
-use client::ClientError;
+use client::metadata::TopicInfo;
+use client::retry::{BACKOFF, Retry, until_ready};
 use client::setup::{producer_identity, topic_configs};
+use client::{ClientError, refused};
 use load::plan::Acks;
-use wire::{ApiKey, ErrorCode, List, Records, end_txn, find_coordinator, init_producer_id, produce};
+use wire::{ApiKey, ErrorCode, List, Records, end_txn, produce};
 
 use super::ProduceArgs;
 use super::partitioner::{BY_KEY, choose};
 use super::record::Record;
-use crate::cli::cluster::{Cluster, TopicInfo, refused, until_ready};
+use crate::cli::cluster::Cluster;
 use crate::cli::exit::UsageError;
 
 /// A batch is sent when this much is in it …
@@ -31,9 +33,6 @@ const GATHERED_BYTES_MAX: usize = 64 << 20;
 
 /// How long a batch is tried for while its leader is away.
 const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Before it is tried again.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// How old the view of the topic may be: partitions that were added since get no record.
 const VIEW_AGE_MAX: Duration = Duration::from_secs(30);
@@ -147,7 +146,7 @@ impl<'a> Sender<'a> {
         if committed && identity.next.is_empty() {
             return Ok(());
         }
-        let node = self.cluster.coordinator_of(id, find_coordinator::KEY_TRANSACTION)?;
+        let node = self.cluster.transaction_coordinator(id)?;
         let (code, ()) = until_ready(|| {
             let request = end_txn::Request {
                 transactional_id: id,
@@ -281,10 +280,10 @@ impl<'a> Sender<'a> {
                 records: BTreeMap::new(),
             });
         }
-        let deadline = Instant::now() + PATIENCE;
+        let retry = Retry::within(PATIENCE);
         let mut is_told = false;
         loop {
-            let leader = self.topic.partitions.iter().find(|p| p.index == partition).map_or(-1, |p| p.leader);
+            let leader = self.topic.leader_of(partition);
             let error = match self.attempt(leader, partition, records) {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
@@ -297,7 +296,7 @@ impl<'a> Sender<'a> {
                 ClientError::Decode { .. } | ClientError::NoCommonVersion { .. } => return Err(error.into()),
                 _ => {}
             }
-            if Instant::now() > deadline {
+            if retry.is_expired() {
                 return Err(error.into());
             }
             if !is_told {
@@ -305,10 +304,9 @@ impl<'a> Sender<'a> {
                 is_told = true;
             }
             self.cluster.forget(leader);
-            sleep(PAUSE);
+            sleep(BACKOFF);
             match self.look() {
-                Err(ClientError::Refused { code, .. }) if code.is_retriable() => {}
-                Err(e) if e.is_connection() => {}
+                Err(error) if error.is_retriable() => {}
                 looked => looked?,
             }
         }
@@ -404,19 +402,7 @@ fn begin(cluster: &mut Cluster, args: &ProduceArgs, id: &str) -> anyhow::Result<
             UsageError::new("--transactional-id requires a broker with KIP-890, such as Kafka 4.0").into()
         );
     }
-    let node = cluster.coordinator_of(id, find_coordinator::KEY_TRANSACTION)?;
-    let (code, (producer, epoch)) = until_ready(|| {
-        let request = init_producer_id::Request {
-            transactional_id: Some(id),
-            transaction_timeout_ms: TRANSACTION_TIMEOUT_MS,
-            ..Default::default()
-        };
-        let answer: init_producer_id::Response = cluster.node(node)?.call(&request)?;
-        // What was open is being aborted: to be asked again is what this says.
-        let busy = answer.error_code == ErrorCode::ConcurrentTransactions;
-        let code = if busy { ErrorCode::CoordinatorLoadInProgress } else { answer.error_code };
-        Ok((code, (answer.producer_id, answer.producer_epoch)))
-    })?;
+    let (code, (producer, epoch)) = cluster.take_over_transactional_id(id, TRANSACTION_TIMEOUT_MS)?;
     if code.is_err() {
         return Err(refused(format!("initialize transactional ID {id}"), code, None).into());
     }

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use clap::Args;
+use client::metadata::{NamedPartition, TopicInfo, by_leader};
+use client::refused;
 use serde_json::json;
 use wire::describe_configs::RESOURCE_TOPIC;
 use wire::list_offsets::{EARLIEST, LATEST};
 use wire::{ErrorCode, create_partitions, delete_records};
 
 use super::replicas::{Plan, plan};
-use crate::cli::cluster::{Cluster, NamedPartition, TopicInfo, by_leader, refused};
+use crate::cli::cluster::Cluster;
 use crate::cli::config::change::{ConfigChange, apply};
 use crate::cli::config::settings::Resource;
 use crate::cli::exit::UsageError;

@@ -1,11 +1,12 @@
 //! A topic in full: partitions, leaders, offsets, and the settings that were made for it.
 
+use client::metadata::NamedPartition;
 use serde_json::{Map, json};
 use wire::describe_configs::{RESOURCE_TOPIC, SOURCE_TOPIC};
 use wire::list_offsets::{EARLIEST, LATEST};
 
 use super::size_word;
-use crate::cli::cluster::{Cluster, NamedPartition};
+use crate::cli::cluster::Cluster;
 use crate::cli::config::settings::{Resource, settings};
 use crate::cli::offsets::Offsets;
 use crate::cli::output::{OutputFormat, print_json};

@@ -12,12 +12,13 @@ mod replicas;
 
 use clap::{Args, Subcommand};
 use client::ClientError;
+use client::metadata::TopicInfo;
 use client::setup::{create_topic, delete_topic};
 use perf::report::units;
 use serde_json::json;
 use wire::ErrorCode;
 
-use super::cluster::{Cluster, TopicInfo};
+use super::cluster::Cluster;
 use super::config::change::ConfigAssignment;
 use super::connect::ConnectionArgs;
 use super::names::Topics;

@@ -3,10 +3,11 @@
 use std::str::FromStr;
 
 use clap::Args;
+use client::metadata::NamedPartition;
 use serde_json::json;
 use wire::list_offsets::{EARLIEST, LATEST, MAX_TIMESTAMP};
 
-use crate::cli::cluster::{Cluster, NamedPartition};
+use crate::cli::cluster::Cluster;
 use crate::cli::names::Topics;
 use crate::cli::output::{OutputFormat, print_json};
 use crate::cli::table::table;

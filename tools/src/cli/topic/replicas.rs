@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::cluster::{NamedPartition, PartitionInfo, TopicInfo};
+use client::metadata::{NamedPartition, PartitionInfo, TopicInfo};
 
 /// The replicas that each partition shall have.
 pub(super) type Plan = BTreeMap<NamedPartition, Vec<i32>>;
