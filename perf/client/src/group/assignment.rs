@@ -18,7 +18,7 @@ pub fn decode_assignment(bytes: &[u8]) -> Result<AssignedPartitions, DecodeError
 }
 
 /// Encodes an assignment in the version that every client reads.
-pub fn encode_assignment(parts: &AssignedPartitions) -> Vec<u8> {
+pub(super) fn encode_assignment(parts: &AssignedPartitions) -> Vec<u8> {
     let topics: Vec<_> = parts.iter().map(|(topic, list)| (topic.as_str(), list.clone())).collect();
     assignment_bytes(0, &topics)
 }

@@ -33,7 +33,7 @@ impl MemberSubscription {
 }
 
 /// The assignments by member ID, given the partition count of each topic.
-pub fn assign(
+pub(super) fn assign(
     members: &[MemberSubscription],
     partitions: &BTreeMap<String, i32>,
 ) -> BTreeMap<String, AssignedPartitions> {

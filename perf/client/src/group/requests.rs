@@ -46,7 +46,7 @@ impl MemberIdentity {
 
     /// SyncGroup. Only the group leader passes encoded assignments, by member ID.
     #[must_use]
-    pub fn sync<'a>(&'a self, assignments: &'a [(String, Vec<u8>)]) -> sync_group::Request<'a> {
+    pub(super) fn sync<'a>(&'a self, assignments: &'a [(String, Vec<u8>)]) -> sync_group::Request<'a> {
         let assignments = assignments
             .iter()
             .map(|(member_id, assignment)| sync_group::Assignment { member_id, assignment });

@@ -11,6 +11,7 @@ use std::ops::Range;
 use client::group::requests::{
     MemberIdentity, OFFSET_FETCH_BY_NAME, commit_error, committed_offsets, offset_fetch_request,
 };
+use client::group::requires_rejoin;
 use uuid::Uuid;
 use wire::{ApiKey, ErrorCode, offset_commit, offset_fetch};
 
@@ -248,11 +249,7 @@ impl Member {
                 self.protocol.heartbeat_now();
                 self.commit_due_ns = now_ns;
             }
-            ErrorCode::RebalanceInProgress
-            | ErrorCode::IllegalGeneration
-            | ErrorCode::UnknownMemberId
-            | ErrorCode::FencedMemberEpoch
-            | ErrorCode::GroupIdNotFound => {
+            _ if requires_rejoin(code) => {
                 if positions.iter().len() > 0 {
                     self.paused_ns.get_or_insert(now_ns);
                 }

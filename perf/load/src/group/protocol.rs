@@ -3,10 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use client::group::GroupProtocol;
-use client::group::assignment::{decode_assignment, encode_assignment};
-use client::group::range_assignor::{MemberSubscription, assign};
 use client::group::requests::MemberIdentity;
+use client::group::{GroupMembership, GroupProtocol, JoinOutcome, JoinState};
 use uuid::Uuid;
 use wire::stored::consumer_protocol::subscription_bytes;
 use wire::{ApiKey, ErrorCode, consumer_group_heartbeat, heartbeat, join_group, sync_group};
@@ -22,14 +20,6 @@ const HEARTBEAT_NS: u64 = 3_000_000_000;
 /// Members learn of rebalances through heartbeats, so a short interval outside the measurement settles groups quickly.
 const SETTLING_HEARTBEAT_NS: u64 = 250_000_000;
 
-#[derive(Debug)]
-enum JoinState {
-    Joining,
-    /// Holds the encoded assignments if this member is the group leader.
-    Syncing(Vec<(String, Vec<u8>)>),
-    Joined,
-}
-
 /// The result of a JoinGroup, SyncGroup or heartbeat request.
 pub(super) enum ProtocolEvent {
     /// The member's complete assignment, as flat partition indexes.
@@ -41,10 +31,8 @@ pub(super) enum ProtocolEvent {
 /// The rebalance protocol of one member.
 #[derive(Debug)]
 pub(super) struct RebalanceProtocol {
-    kind: GroupProtocol,
-    identity: MemberIdentity,
+    membership: GroupMembership,
     topics: Range<usize>,
-    state: JoinState,
     heartbeat_interval_ns: u64,
     due_ns: u64,
 }
@@ -61,16 +49,16 @@ impl RebalanceProtocol {
             // The client chooses its ID (KIP-1082). The group belongs to this run, so the index is unique.
             identity.member_id = format!("ringlog-bench-{index}");
         }
-        let state = JoinState::Joining;
-        RebalanceProtocol { kind, identity, topics, state, heartbeat_interval_ns: HEARTBEAT_NS, due_ns: 0 }
+        let membership = GroupMembership::new(kind, identity);
+        RebalanceProtocol { membership, topics, heartbeat_interval_ns: HEARTBEAT_NS, due_ns: 0 }
     }
 
     pub(super) fn identity(&self) -> &MemberIdentity {
-        &self.identity
+        self.membership.identity()
     }
 
     pub(super) fn is_joined(&self) -> bool {
-        matches!(self.state, JoinState::Joined)
+        self.membership.state() == JoinState::Joined
     }
 
     /// When the next request should be sent.
@@ -84,10 +72,7 @@ impl RebalanceProtocol {
 
     /// Joins again after the coordinator returned `code`.
     pub(super) fn rejoin(&mut self, code: ErrorCode) {
-        self.state = JoinState::Joining;
-        if self.kind == GroupProtocol::Classic && code == ErrorCode::UnknownMemberId {
-            self.identity.member_id.clear();
-        }
+        self.membership.rejoin(code);
     }
 
     /// Whether a balanced group of `members` could assign this many partitions to one member.
@@ -97,7 +82,7 @@ impl RebalanceProtocol {
             ..=counts().map(|count| count.div_ceil(members)).sum();
         let total: usize = counts().sum();
         let overall = total / members..=total.div_ceil(members);
-        match self.kind {
+        match self.membership.protocol() {
             GroupProtocol::Classic => by_topic.contains(&owned),
             GroupProtocol::Consumer => overall.contains(&owned),
         }
@@ -110,18 +95,16 @@ impl RebalanceProtocol {
         run: &RunContext,
         owned: impl Iterator<Item = usize>,
     ) -> Result<(), LoadError> {
-        match (self.kind, &self.state) {
+        match (self.membership.protocol(), self.membership.state()) {
             (GroupProtocol::Consumer, _) => {
                 channel.send(run, i16::MAX, &self.consumer_heartbeat(&run.topics, owned))
             }
             (_, JoinState::Joining) => {
                 let subscription = subscription_bytes(&self.topic_names(&run.topics));
-                channel.send(run, i16::MAX, &self.identity.join(&subscription, SESSION_TIMEOUT))
+                channel.send(run, i16::MAX, &self.identity().join(&subscription, SESSION_TIMEOUT))
             }
-            (_, JoinState::Syncing(assignments)) => {
-                channel.send(run, i16::MAX, &self.identity.sync(assignments))
-            }
-            (_, JoinState::Joined) => channel.send(run, i16::MAX, &self.identity.heartbeat()),
+            (_, JoinState::Syncing) => channel.send(run, i16::MAX, &self.membership.sync()),
+            (_, JoinState::Joined) => channel.send(run, i16::MAX, &self.identity().heartbeat()),
         }
     }
 
@@ -129,7 +112,6 @@ impl RebalanceProtocol {
         self.topics.clone().map(|topic| topics.name(topic)).collect()
     }
 
-    /// Always a full heartbeat, which stays valid if it is resent to another coordinator.
     fn consumer_heartbeat<'a>(
         &'a self,
         topics: &'a Topics,
@@ -140,15 +122,7 @@ impl RebalanceProtocol {
             topic_id: topics.id(topic),
             partitions,
         });
-        consumer_group_heartbeat::Request {
-            group_id: &self.identity.group,
-            member_id: &self.identity.member_id,
-            member_epoch: if self.is_joined() { self.identity.generation } else { 0 },
-            rebalance_timeout_ms: SESSION_TIMEOUT.as_millis() as i32,
-            subscribed_topic_names: Some(self.topic_names(topics)),
-            topic_partitions: Some(owned.collect()),
-            ..consumer_group_heartbeat::Request::default()
-        }
+        self.membership.consumer_heartbeat(self.topic_names(topics), owned.collect(), SESSION_TIMEOUT)
     }
 
     /// Handles the response to [`RebalanceProtocol::send`] and schedules the next heartbeat.
@@ -178,19 +152,13 @@ impl RebalanceProtocol {
         response: &join_group::Response<'_>,
         topics: &Topics,
     ) -> Result<ErrorCode, LoadError> {
-        if !matches!(response.error_code, ErrorCode::None | ErrorCode::MemberIdRequired) {
-            return Ok(response.error_code);
-        }
-        self.identity.member_id = response.member_id.to_string();
-        if response.error_code == ErrorCode::None {
-            self.identity.generation = response.generation_id;
-            // Only the leader receives members, so the others compute no assignments.
-            let members: Result<Vec<_>, _> =
-                response.members.iter().map(MemberSubscription::decode).collect();
-            let count = |topic| (topics.name(topic).to_owned(), topics.partition_count(topic) as i32);
-            let counts = self.topics.clone().map(count).collect();
-            let assignments = assign(&members?, &counts).into_iter();
-            self.state = JoinState::Syncing(assignments.map(|(id, a)| (id, encode_assignment(&a))).collect());
+        match self.membership.on_join(response)? {
+            JoinOutcome::Leader(members) => {
+                let count = |topic| (topics.name(topic).to_owned(), topics.partition_count(topic) as i32);
+                self.membership.assign(&members, &self.topics.clone().map(count).collect());
+            }
+            JoinOutcome::Follower | JoinOutcome::Failed(ErrorCode::MemberIdRequired) => {}
+            JoinOutcome::Failed(code) => return Ok(code),
         }
         Ok(ErrorCode::None)
     }
@@ -200,11 +168,10 @@ impl RebalanceProtocol {
         response: &sync_group::Response<'_>,
         topics: &Topics,
     ) -> Result<ProtocolEvent, LoadError> {
-        if response.error_code.is_err() {
-            return Ok(ProtocolEvent::Status(response.error_code));
-        }
-        self.state = JoinState::Joined;
-        let assignment = decode_assignment(&response.assignment)?.into_iter();
+        let assignment = match self.membership.on_sync(response)? {
+            Ok(assignment) => assignment.into_iter(),
+            Err(code) => return Ok(ProtocolEvent::Status(code)),
+        };
         Ok(assigned(
             topics,
             assignment.map(|(name, partitions)| (topics.find(&name, Uuid::nil()), partitions)),
@@ -216,13 +183,8 @@ impl RebalanceProtocol {
         response: consumer_group_heartbeat::Response<'_>,
         topics: &Topics,
     ) -> ProtocolEvent {
-        if response.error_code.is_err() {
-            return ProtocolEvent::Status(response.error_code);
-        }
-        self.state = JoinState::Joined;
-        self.identity.generation = response.member_epoch;
-        if let Some(member_id) = response.member_id {
-            self.identity.member_id = member_id.into_owned();
+        if let Err(code) = self.membership.on_consumer_heartbeat(&response) {
+            return ProtocolEvent::Status(code);
         }
         self.heartbeat_interval_ns = response.heartbeat_interval_ms.max(1) as u64 * 1_000_000;
         let Some(assignment) = response.assignment else { return ProtocolEvent::Status(ErrorCode::None) };

@@ -9,13 +9,15 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use client::group::assignment::{AssignedPartitions, decode_assignment, encode_assignment};
-use client::group::range_assignor::{MemberSubscription, assign};
+use client::group::assignment::AssignedPartitions;
+use client::group::range_assignor::MemberSubscription;
 use client::group::requests::{MemberIdentity, commit_error};
+use client::group::{GroupMembership, GroupProtocol, JoinOutcome, leave, requires_rejoin};
 use client::metadata::NamedPartition;
+use client::retry::{BACKOFF, Retry};
 use client::{CALL_TIMEOUT, ClientError, refused};
 use wire::stored::consumer_protocol::subscription_bytes;
-use wire::{ErrorCode, heartbeat, join_group, leave_group, offset_commit, sync_group};
+use wire::{ErrorCode, heartbeat, join_group, offset_commit, sync_group};
 
 use super::reader::Cursor;
 use crate::cli::cluster::Cluster;
@@ -30,15 +32,12 @@ const HEARTBEAT: Duration = Duration::from_secs(3);
 /// How long a join may take: as long as the slowest member may, five minutes in most clients.
 const JOIN_PATIENCE: Duration = Duration::from_secs(330);
 
-/// Before a coordinator that moves or loads is asked again.
-const PAUSE: Duration = Duration::from_millis(100);
-
 /// How long the last commit is tried.
 const LAST_COMMIT: Duration = Duration::from_secs(10);
 
 /// The member.
 pub(super) struct Member {
-    identity: MemberIdentity,
+    membership: GroupMembership,
     coordinator: i32,
     beat_at: Instant,
     /// As the leader: how many partitions each topic had that we gave out.
@@ -49,7 +48,12 @@ impl Member {
     /// Finds the coordinator; joins nothing yet.
     pub(super) fn new(cluster: &mut Cluster, group: &str) -> Result<Member, ClientError> {
         let (coordinator, identity) = (cluster.coordinator(group)?, MemberIdentity::new(group.to_owned()));
-        Ok(Member { identity, coordinator, beat_at: Instant::now(), given: None })
+        let membership = GroupMembership::new(GroupProtocol::Classic, identity);
+        Ok(Member { membership, coordinator, beat_at: Instant::now(), given: None })
+    }
+
+    fn group(&self) -> &str {
+        &self.membership.identity().group
     }
 
     /// Joins for these topics, as often as it takes until the group has agreed: the partitions that are ours. `None` if it
@@ -61,8 +65,8 @@ impl Member {
         stop: &AtomicBool,
     ) -> anyhow::Result<Option<AssignedPartitions>> {
         // It may be another broker since the last time.
-        self.coordinator = cluster.coordinator(&self.identity.group)?;
-        let deadline = Instant::now() + JOIN_PATIENCE;
+        self.coordinator = cluster.coordinator(self.group())?;
+        let retry = Retry::within(JOIN_PATIENCE);
         while !stop.load(Ordering::Relaxed) {
             let code = match self.try_join(cluster, topics)? {
                 Ok(parts) => {
@@ -73,12 +77,13 @@ impl Member {
             };
             match code {
                 ErrorCode::MemberIdRequired | ErrorCode::RebalanceInProgress => {}
-                ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => self.identity.member_id.clear(),
-                code if code.is_retriable() && Instant::now() < deadline => {
-                    sleep(PAUSE);
-                    self.coordinator = cluster.coordinator(&self.identity.group)?;
+                ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => {
+                    self.membership.rejoin_as_new_member()
                 }
-                code => return Err(refused(format!("join group {}", self.identity.group), code, None).into()),
+                code if code.is_retriable() && retry.wait() => {
+                    self.coordinator = cluster.coordinator(self.group())?;
+                }
+                code => return Err(refused(format!("join group {}", self.group()), code, None).into()),
             }
         }
         Ok(None)
@@ -92,51 +97,35 @@ impl Member {
     ) -> anyhow::Result<Result<AssignedPartitions, ErrorCode>> {
         let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
         let metadata = subscription_bytes(&topics);
-        let request = self.identity.join(&metadata, SESSION);
+        let request = self.membership.identity().join(&metadata, SESSION);
         let client = cluster.node(self.coordinator)?;
         client.set_patience(JOIN_PATIENCE)?;
         let response: join_group::Response<'_> = client.call(&request)?;
-        let (code, id) = (response.error_code, response.member_id.into_owned());
-        let (generation, leads) =
-            (response.generation_id, response.leader == id && !response.skip_assignment);
-        let members: Result<Vec<_>, _> = response.members.iter().map(MemberSubscription::decode).collect();
-        let members = members.context("cannot decode a member's subscription");
+        let outcome = self.membership.on_join(&response);
         cluster.node(self.coordinator)?.set_patience(CALL_TIMEOUT)?;
-        if !id.is_empty() {
-            self.identity.member_id = id;
+        match outcome.context("cannot decode a member's subscription")? {
+            JoinOutcome::Leader(members) => self.give_out(cluster, &members)?,
+            JoinOutcome::Follower => self.given = None,
+            JoinOutcome::Failed(code) => return Ok(Err(code)),
         }
-        if code.is_err() {
-            return Ok(Err(code));
-        }
-        self.identity.generation = generation;
-        self.given = None;
-        let given = if leads { self.give_out(cluster, &members?)? } else { Vec::new() };
-        let request = self.identity.sync(&given);
+        let request = self.membership.sync();
         let client = cluster.node(self.coordinator)?;
         // The leader may take its time.
         client.set_patience(JOIN_PATIENCE)?;
         let response: sync_group::Response<'_> = client.call(&request)?;
-        let code = response.error_code;
-        let parts = decode_assignment(&response.assignment).context("cannot decode the partition assignment");
+        let parts = self.membership.on_sync(&response);
         cluster.node(self.coordinator)?.set_patience(CALL_TIMEOUT)?;
-        if code.is_err() {
-            return Ok(Err(code));
-        }
-        Ok(Ok(parts?))
+        parts.context("cannot decode the partition assignment")
     }
 
     /// As the leader: what each member gets.
-    fn give_out(
-        &mut self,
-        cluster: &mut Cluster,
-        members: &[MemberSubscription],
-    ) -> Result<Vec<(String, Vec<u8>)>, ClientError> {
+    fn give_out(&mut self, cluster: &mut Cluster, members: &[MemberSubscription]) -> Result<(), ClientError> {
         let names: BTreeSet<String> = members.iter().flat_map(|m| m.topics.iter().cloned()).collect();
         let names: Vec<String> = names.into_iter().collect();
         let partitions = counts(cluster, &names)?;
-        let parts = assign(members, &partitions);
+        self.membership.assign(members, &partitions);
         self.given = Some(partitions);
-        Ok(parts.into_iter().map(|(id, parts)| (id, encode_assignment(&parts))).collect())
+        Ok(())
     }
 
     /// Whether partitions were added since we gave them out. Only the group's leader looks, as in every client.
@@ -151,7 +140,7 @@ impl Member {
         if self.beat_at.elapsed() < HEARTBEAT {
             return Ok(true);
         }
-        let request = self.identity.heartbeat();
+        let request = self.membership.identity().heartbeat();
         let response: heartbeat::Response = cluster.node(self.coordinator)?.call(&request)?;
         self.beat_at = Instant::now();
         self.stays(cluster, response.error_code, "heartbeat to")
@@ -170,7 +159,7 @@ impl Member {
         if by_topic.is_empty() {
             return Ok(true);
         }
-        let request = self.identity.commit(by_topic);
+        let request = self.membership.identity().commit(by_topic);
         let client = cluster.node(self.coordinator)?;
         let response: offset_commit::Response<'_> =
             client.call_up_to(offset_commit::NEWEST_BY_NAME, &request)?;
@@ -196,7 +185,7 @@ impl Member {
         if printed(cursors) {
             bail!(
                 "final offset commit failed for group {}; some records will be consumed again",
-                self.identity.group
+                self.group()
             );
         }
         Ok(())
@@ -206,16 +195,16 @@ impl Member {
         match code {
             ErrorCode::None => Ok(true),
             ErrorCode::RebalanceInProgress => Ok(false),
-            ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::GroupIdNotFound => {
-                self.identity.member_id.clear();
+            code if requires_rejoin(code) => {
+                self.membership.rejoin_as_new_member();
                 Ok(false)
             }
             code if code.is_retriable() => {
-                sleep(PAUSE);
-                self.coordinator = cluster.coordinator(&self.identity.group)?;
+                sleep(BACKOFF);
+                self.coordinator = cluster.coordinator(self.group())?;
                 Ok(true)
             }
-            code => Err(refused(format!("{what} group {}", self.identity.group), code, None).into()),
+            code => Err(refused(format!("{what} group {}", self.group()), code, None).into()),
         }
     }
 
@@ -224,17 +213,16 @@ impl Member {
         &self,
         cluster: &mut Cluster,
     ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
-        committed(cluster, self.coordinator, &self.identity.group)
+        committed(cluster, self.coordinator, self.group())
     }
 
     /// Leaves, so that the others need not wait for our session to end. If that fails, they do.
     pub(super) fn leave(&mut self, cluster: &mut Cluster) {
-        if self.identity.member_id.is_empty() {
+        if self.membership.identity().member_id.is_empty() {
             return;
         }
-        let request = self.identity.leave();
         let Ok(client) = cluster.node(self.coordinator) else { return };
-        let _ = client.call::<_, leave_group::Response<'_>>(&request);
+        let _ = leave(client, self.membership.identity(), self.membership.protocol());
     }
 }
 
