@@ -4,18 +4,18 @@ use crate::source::Source;
 
 /// Reports each broken link. `exists` is asked about targets that are not in `sources`: directories and binary files.
 pub(crate) fn check(sources: &[Source], exists: impl Fn(&str) -> bool) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut violations = Vec::new();
     for page in sources.iter().filter(|source| source.path.ends_with(".md")) {
         for (number, line) in prose_lines(&page.text) {
             let without_code: String = line.split('`').step_by(2).collect();
             for link in relative_links(&without_code) {
                 if let Err(problem) = check_link(page, link, sources, &exists) {
-                    found.push(format!("{}:{number}: broken link `{link}`: {problem}", page.path));
+                    violations.push(format!("{}:{number}: broken link `{link}`: {problem}", page.path));
                 }
             }
         }
     }
-    found
+    violations
 }
 
 fn check_link(

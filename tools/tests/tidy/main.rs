@@ -1,28 +1,29 @@
-//! Structural rules for the repository. Each rule is also tested against a planted violation, to show that it can fail.
+//! Structural rules that Cargo and Clippy cannot check. Each rule is also tested on a violation, to show that it can
+//! fail.
 
-mod circles;
+mod guarantees;
+mod import_cycles;
 mod layers;
 mod links;
+mod manifests;
 mod rules;
-mod semantics;
 mod source;
 
 use source::Source;
 
-/// Everything that is wrong with a repository of these files.
+/// Applies every rule except the link check.
 fn check(sources: &[Source]) -> Vec<String> {
-    let mut found = layers::check_modules(sources);
-    found.extend(layers::check_outward(sources));
-    found.extend(layers::check_crates(sources));
-    found.extend(circles::check(sources));
-    found.extend(rules::check_doors(sources));
-    found.extend(semantics::check(sources));
-    found.extend(sources.iter().flat_map(rules::check_file));
-    found
+    let mut violations = layers::check(sources);
+    violations.extend(manifests::check(sources));
+    violations.extend(import_cycles::check(sources));
+    violations.extend(rules::check_module_docs(sources));
+    violations.extend(guarantees::check(sources));
+    violations.extend(sources.iter().flat_map(rules::check_file));
+    violations
 }
 
-/// What the rules say about one file, its folder's door given.
-fn said(path: &str, text: &str) -> Vec<String> {
+/// The violations of one file, in a folder that has a documented `mod.rs`.
+fn violations_in(path: &str, text: &str) -> Vec<String> {
     let mut sources = vec![Source::new(path, text)];
     if let Some((folder, name)) = path.rsplit_once('/')
         && path.ends_with(".rs")
@@ -34,14 +35,17 @@ fn said(path: &str, text: &str) -> Vec<String> {
 }
 
 #[track_caller]
-fn refused(path: &str, text: &str, because: &str) {
-    let found = said(path, text);
-    assert!(found.iter().any(|f| f.contains(because)), "{path}: {text:?} gave {found:?}, not `{because}`");
+fn assert_rejected(path: &str, text: &str, expected: &str) {
+    let violations = violations_in(path, text);
+    assert!(
+        violations.iter().any(|f| f.contains(expected)),
+        "{path}: {text:?} gave {violations:?}, not `{expected}`"
+    );
 }
 
 #[track_caller]
-fn allowed(path: &str, text: &str) {
-    assert_eq!(said(path, text), Vec::<String>::new(), "{path}: {text:?}");
+fn assert_accepted(path: &str, text: &str) {
+    assert_eq!(violations_in(path, text), Vec::<String>::new(), "{path}: {text:?}");
 }
 
 #[test]
@@ -49,124 +53,155 @@ fn the_repository_is_tidy() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tools has a parent");
     let sources = source::read_all(root);
     let rust = sources.iter().filter(|s| s.is_rust()).count();
-    assert!(rust > 20, "only {rust} Rust files found: the walk is broken");
-    assert!(sources.iter().any(|s| s.path == semantics::PAGE), "the guarantees page is missing");
-    let mut found = check(&sources);
-    found.extend(links::check(&sources, |path| root.join(path).exists()));
-    assert!(found.is_empty(), "{} violations:\n{}", found.len(), found.join("\n"));
+    assert!(rust > 20, "the directory walk returned only {rust} Rust files");
+    assert!(sources.iter().any(|s| s.path == guarantees::PAGE), "the guarantees page is missing");
+    let mut violations = check(&sources);
+    violations.extend(links::check(&sources, |path| root.join(path).exists()));
+    assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
 }
 
 #[test]
-fn an_import_against_the_layers_is_refused() {
-    refused("engine/src/record/walk.rs", "use crate::log::Log;", "`record` may not import `log`");
-    refused("engine/src/base/ids.rs", "use crate::io::FileId;", "`base` may not import `io`");
-    refused(
-        "engine/src/log/index.rs",
-        "use crate::{base::Offset, journal::Frame};",
-        "`log` may not import `journal`",
+fn imports_must_follow_the_module_order() {
+    let index = "engine/storage/src/log/index.rs";
+    assert_rejected(index, "use crate::{log::Log, journal::Frame};", "`log` may not import `journal`");
+    assert_rejected(index, "use super::super::shard::Shard;", "`log` may not import `shard`");
+    assert_rejected(
+        "engine/storage/src/log/mod.rs",
+        "//! x\nuse super::shard::Shard;",
+        "`log` may not import `shard`",
     );
-    refused(
+    assert_rejected("engine/base/src/ids.rs", "use crate::io::FileId;", "`ids` may not import `io`");
+    assert_rejected(
+        "engine/metadata/src/config/topic.rs",
+        "use crate::Image;",
+        "`config` may not import `Image`",
+    );
+    assert_rejected(
+        "engine/coordinator/src/txn/state.rs",
+        "use crate::group::Group;",
+        "`txn` may not import `group`",
+    );
+    assert_rejected(
+        "engine/cluster/src/peer/frame.rs",
+        "use crate::replica::X;",
+        "`peer` may not import `replica`",
+    );
+    assert_rejected(
         "engine/src/fetch/session.rs",
-        "fn f() { crate::group::wait() }",
-        "`fetch` may not import `group`",
+        "fn f() { crate::node::wait() }",
+        "`fetch` may not import `node`",
     );
-    refused("engine/src/log/index.rs", "use super::super::shard::Shard;", "`log` may not import `shard`");
-    refused("engine/src/log/mod.rs", "//! x\nuse super::shard::Shard;", "`log` may not import `shard`");
-    refused("engine/src/group/classic.rs", "use crate::log::Log;", "`group` may not import `log`");
-    refused("server/src/net/send.rs", "use crate::admin::Board;", "`net` may not import `admin`");
-    refused("engine/src/shard/open.rs", "use crate::node::Core;", "`shard` may not import `node`");
-    refused(
-        "server/src/admin/core_metrics.rs",
+    assert_rejected("server/src/net/send.rs", "use crate::admin::Board;", "`net` may not import `admin`");
+    assert_rejected(
+        "server/src/admin/metrics.rs",
         "use crate::net::Connection;",
         "`admin` may not import `net`",
     );
-    refused("engine/src/attic/mod.rs", "//! x", "`attic` has no row");
-    allowed("engine/src/log/index.rs", "use crate::{base::Offset, io::{FileId, Disk}, record::Header};");
-    allowed("engine/src/log/index.rs", "use super::segment::Segment; use crate::log::names;");
-    allowed("engine/src/log/index.rs", "// use crate::shard::Shard;\nconst A: &str = \"crate::shard::x\";");
-    allowed("engine/src/log/index.rs", "#[cfg(test)]\nmod tests { use crate::shard::Shard; }");
+    assert_rejected("engine/src/attic/mod.rs", "//! x", "`attic` has no row");
+    assert_accepted("engine/base/src/record/walk.rs", "use crate::{Offset, io::{FileId, Disk}};");
+    assert_accepted(
+        "engine/metadata/src/image.rs",
+        "use crate::{Topic, config::TopicConfig, record::Record};",
+    );
+    assert_accepted(index, "use super::segment::Segment; use crate::log::names;");
+    assert_accepted(index, "// use crate::shard::Shard;\nconst A: &str = \"crate::shard::x\";");
+    assert_accepted(index, "#[cfg(test)]\nmod tests { use crate::shard::Shard; }");
 }
 
 #[test]
-fn files_that_import_each_other_are_refused() {
-    let circle = |files: &[(&str, &str)]| {
+fn import_cycles_are_rejected() {
+    let cycles_in = |files: &[(&str, &str)]| {
         let sources: Vec<Source> = files.iter().map(|(path, text)| Source::new(path, text)).collect();
-        circles::check(&sources)
+        import_cycles::check(&sources)
     };
-    let (a, b) = ("engine/src/log/a.rs", "engine/src/log/b.rs");
-    let door = ("engine/src/log/mod.rs", "//! x\nmod a;\nmod b;\npub use a::A;\n");
-    for back in
+    let (a, b) = ("engine/storage/src/log/a.rs", "engine/storage/src/log/b.rs");
+    let mod_rs = ("engine/storage/src/log/mod.rs", "//! x\nmod a;\nmod b;\npub use a::A;\n");
+    for import_of_a in
         ["use super::a::A;", "use super::A;", "use crate::log::{\n    C, A,\n};", "fn f() { super::a::g() }"]
     {
-        let found = circle(&[door, (a, "use super::b::{B, c::C};"), (b, back)]);
-        assert_eq!(found, [format!("an import circle: {a}, {b}")], "{back}");
+        let violations = cycles_in(&[mod_rs, (a, "use super::b::{B, c::C};"), (b, import_of_a)]);
+        assert_eq!(violations, [format!("import cycle: {a}, {b}")], "{import_of_a}");
     }
     assert_eq!(
-        circle(&[door, (a, "use super::b::B;"), (b, "use crate::base::A;\n// use super::a::A;")]),
+        cycles_in(&[mod_rs, (a, "use super::b::B;"), (b, "use crate::base::A;\n// use super::a::A;")]),
         [""; 0]
     );
 }
 
 #[test]
-fn an_import_of_another_crates_insides_is_refused() {
-    refused("engine/store/src/file.rs", "use engine::shard::Shard;", "may not name `engine::shard`");
-    refused("perf/src/load/client.rs", "use engine::log::Log;", "may not name `engine::log`");
-    refused("perf/src/bench/side.rs", "use engine::config::topic;", "may not name `engine::config`");
-    refused("perf/src/load/client.rs", "use crate::bench::Plan;", "may not name `crate::bench`");
-    refused("server/src/net/conn.rs", "use wire::produce::ProduceRequest;", "may not name `wire::produce`");
-    allowed("perf/src/load/client.rs", "use engine::record::Builder; use wire::produce::Request;");
-    allowed("engine/store/src/file.rs", "use engine::{base::Offset, io::Disk, journal::Frame};");
+fn the_network_layer_may_import_neither_messages_nor_the_broker() {
+    let file = "server/src/net/conn.rs";
+    assert_rejected(file, "use wire::produce::ProduceRequest;", "may not import `wire::produce`");
+    assert_rejected(file, "use engine::node::Core;", "may not import `engine::node`");
+    assert_rejected(file, "use runtime::pool::Pool;", "may not import `runtime::pool`");
+    assert_accepted(file, "use runtime::executor::spawn;\nuse crate::runtime::Outbox;");
+    assert_accepted(file, "use base::Instant; use wire::header::RequestHeader;");
 }
 
 #[test]
-fn a_dependency_against_the_crate_table_is_refused() {
-    refused("engine/Cargo.toml", "[dependencies]\nstore.workspace = true\n", "may not depend on `store`");
-    refused(
-        "engine/wire/Cargo.toml",
-        "[dependencies]\nengine = { path = \"..\" }\n",
+fn forbidden_dependencies_are_rejected() {
+    let storage = "engine/storage/Cargo.toml";
+    assert_rejected(storage, "[dependencies]\ncluster.workspace = true\n", "may not depend on `cluster`");
+    assert_rejected(
+        storage,
+        "[dev-dependencies]\nengine = { path = \"..\" }\n",
         "may not depend on `engine`",
     );
-    refused("engine/wire/Cargo.toml", "[dependencies.engine]\npath = \"..\"\n", "may not depend on `engine`");
-    refused("perf/Cargo.toml", "[dependencies]\nserver.workspace = true\n", "may not depend on `server`");
-    refused("tools/Cargo.toml", "[dependencies]\nglommio.workspace = true\n", "only store and server");
-    refused("engine/Cargo.toml", "[dev-dependencies]\nglommio = \"0.9\"\n", "only store and server");
-    refused("server/Cargo.toml", "[dependencies]\nkafka-protocol = \"0.18\"\n", "oracle");
-    refused("attic/Cargo.toml", "[dependencies]\n", "without a row");
-    allowed("engine/wire/Cargo.toml", "[dev-dependencies]\nkafka-protocol.workspace = true\n");
-    allowed("engine/store/Cargo.toml", "[dependencies]\nengine.workspace = true\nglommio.workspace = true\n");
-}
-
-#[test]
-fn bugs_on_purpose_outside_the_simulator_are_refused() {
-    let because = "bugs on purpose";
-    let manifest = |line: &str| format!("[dependencies]\n{line}\n");
-    refused(
-        "server/Cargo.toml",
-        &manifest("engine = { workspace = true, features = [\"planted\"] }"),
-        because,
+    assert_rejected(
+        "perf/load/Cargo.toml",
+        "[dependencies.storage]\npath = \"..\"\n",
+        "may not depend on `storage`",
     );
-    refused("tools/Cargo.toml", "[features]\nplanted = [\"sim/planted\"]\n", because);
-    refused("engine/sim/Cargo.toml", "[features]\ndefault = [\"planted\"]\n", because);
-    allowed("engine/sim/Cargo.toml", "[features]\nplanted = [\"engine/planted\"]\n");
+    assert_rejected(
+        "engine/Cargo.toml",
+        "[dependencies]\nruntime.workspace = true\n",
+        "may not depend on `runtime`",
+    );
+    assert_rejected(
+        "tools/Cargo.toml",
+        "[dependencies]\nglommio.workspace = true\n",
+        "only runtime and server",
+    );
+    assert_rejected(
+        "engine/Cargo.toml",
+        "[dev-dependencies]\nglommio = \"0.9\"\n",
+        "only runtime and server",
+    );
+    assert_rejected("server/Cargo.toml", "[dependencies]\nkafka-protocol = \"0.18\"\n", "oracle");
+    assert_accepted(storage, "[dev-dependencies]\nsim-machine.workspace = true\n");
+    assert_accepted("engine/wire/Cargo.toml", "[dev-dependencies]\nkafka-protocol.workspace = true\n");
+    assert_accepted(
+        "engine/runtime/Cargo.toml",
+        "[dependencies]\nbase.workspace = true\nglommio.workspace = true\n",
+    );
 }
 
 #[test]
-fn a_file_over_its_size_is_refused() {
-    refused("engine/src/log/index.rs", &"\n".repeat(rules::LINES_MAX + 1), "601 lines");
-    allowed("engine/src/log/index.rs", &"\n".repeat(rules::LINES_MAX));
+fn only_the_simulator_may_enable_planted_bugs() {
+    let expected = "planted bugs";
+    assert_rejected("server/Cargo.toml", "[dependencies]\nbase = { features = [\"planted\"] }\n", expected);
+    assert_rejected("tools/Cargo.toml", "[features]\nplanted = [\"sim/planted\"]\n", expected);
+    assert_rejected("engine/sim/Cargo.toml", "[features]\ndefault = [\"planted\"]\n", expected);
+    assert_accepted("engine/sim/Cargo.toml", "[features]\nplanted = [\"base/planted\"]\n");
 }
 
 #[test]
-fn a_folder_without_its_door_is_refused() {
-    let alone = [Source::new("engine/src/log/index.rs", "")];
-    assert!(check(&alone).iter().any(|f| f.contains("engine/src/log: no mod.rs")));
-    refused("engine/src/log/mod.rs", "mod index;\n", "does not open with");
-    allowed("engine/src/log/mod.rs", "//! One partition's log.\nmod index;\n");
+fn oversized_files_are_rejected() {
+    assert_rejected("engine/storage/src/log/index.rs", &"\n".repeat(rules::LINES_MAX + 1), "601 lines");
+    assert_accepted("engine/storage/src/log/index.rs", &"\n".repeat(rules::LINES_MAX));
 }
 
 #[test]
-fn acting_where_only_deciding_is_allowed_is_refused() {
-    let file = "engine/src/log/index.rs";
+fn each_folder_needs_a_documented_root_module() {
+    let sources = [Source::new("engine/storage/src/log/index.rs", "")];
+    assert!(check(&sources).iter().any(|f| f.contains("engine/storage/src/log: no mod.rs")));
+    assert_rejected("engine/storage/src/log/mod.rs", "mod index;\n", "does not start with");
+    assert_accepted("engine/storage/src/log/mod.rs", "//! One partition's log.\nmod index;\n");
+}
+
+#[test]
+fn deterministic_code_may_not_perform_io_directly() {
+    let file = "engine/storage/src/log/index.rs";
     for line in [
         "let t = std::time::Instant::now();",
         "let t = Instant::now();",
@@ -179,91 +214,81 @@ fn acting_where_only_deciding_is_allowed_is_refused() {
         "let n: u8 = rand::random();",
         "let id = uuid::Uuid::new_v4();",
     ] {
-        refused(file, line, "only decides");
-        refused("engine/wire/src/frame.rs", line, "only decides");
+        assert_rejected(file, line, "in deterministic code");
+        assert_rejected("engine/wire/src/frame.rs", line, "in deterministic code");
     }
-    refused(file, "async fn f() {}", "`async` outside");
-    allowed("engine/src/shard/commit.rs", "async fn f() {}");
-    allowed("engine/store/src/file.rs", "use std::fs::File;");
-    allowed(
+    assert_rejected(file, "async fn f() {}", "`async` in a module");
+    assert_rejected("engine/metadata/src/config/topic.rs", "async fn f() {}", "`async` in a module");
+    assert_accepted("engine/storage/src/shard/commit.rs", "async fn f() {}");
+    assert_accepted("engine/runtime/src/file.rs", "use std::fs::File;");
+    assert_accepted(
         file,
         "let operand = brand; let x = \"std::fs\"; let l: &'static str = r#\"SystemTime\"#; // async",
     );
 }
 
 #[test]
-fn unsafe_outside_its_homes_is_refused() {
-    refused("engine/src/log/index.rs", "fn f() { unsafe { g() } }", "`unsafe` outside");
-    refused("server/src/admin/mail.rs", "unsafe impl Send for X {}", "`unsafe` outside");
-    refused("tools/tests/x.rs", "unsafe fn f() {}", "`unsafe` outside");
-    allowed("engine/store/src/pool.rs", "fn f() { unsafe { g() } }");
-    allowed("server/src/net/socket/ring.rs", "fn f() { unsafe { g() } }");
-    allowed("tools/src/cli/mod.rs", "//! x\n#![deny(unsafe_code)]\nlet unsafe_count = '\"'; // unsafe");
+fn unsafe_is_confined_to_the_io_layer() {
+    assert_rejected("engine/storage/src/log/index.rs", "fn f() { unsafe { g() } }", "`unsafe` outside");
+    assert_rejected("server/src/admin/mail.rs", "unsafe impl Send for X {}", "`unsafe` outside");
+    assert_rejected("tools/tests/x.rs", "unsafe fn f() {}", "`unsafe` outside");
+    assert_accepted("engine/runtime/src/pool.rs", "fn f() { unsafe { g() } }");
+    assert_accepted("server/src/net/socket/ring.rs", "fn f() { unsafe { g() } }");
+    assert_accepted(
+        "tools/src/cli/mod.rs",
+        "//! x\n#![deny(unsafe_code)]\nlet unsafe_count = '\"'; // unsafe",
+    );
 }
 
 #[test]
-fn a_socket_outside_its_home_is_refused() {
+fn sockets_are_confined_to_the_socket_and_admin_modules() {
     for line in ["use std::net::TcpStream;", "use glommio::net::UnixStream;", "rustix::net::recv(fd, b, f);"]
     {
-        refused("server/src/net/conn.rs", line, "outside server::net::socket");
-        refused("server/src/start/serve.rs", line, "outside server::net::socket");
-        allowed("server/src/net/socket/ring.rs", line);
+        assert_rejected("server/src/net/conn.rs", line, "outside server::net::socket");
+        assert_rejected("server/src/start/serve.rs", line, "outside server::net::socket");
+        assert_accepted("server/src/net/socket/ring.rs", line);
     }
-    allowed("server/src/admin/mod.rs", "//! x\nuse std::net::TcpListener;");
+    assert_accepted("server/src/admin/mod.rs", "//! x\nuse std::net::TcpListener;");
 }
 
 #[test]
-fn unfinished_work_is_refused() {
+fn unfinished_work_is_rejected() {
     for line in ["#[ignore]", "#[ignore = \"slow\"]", "todo!()", "unimplemented!()", "dbg!(x)"] {
-        refused("tools/src/cli/topic.rs", line, &line[..4]);
+        assert_rejected("tools/src/cli/topic.rs", line, &line[..4]);
     }
-    refused("tools/src/cli/utils.rs", "", "one noun");
+    assert_rejected("tools/src/cli/utils.rs", "", "after its subject");
 }
 
 #[test]
-fn a_place_of_one_machine_or_a_registry_is_refused() {
-    refused(".ci/run", concat!("cd /wo", "rk/main"), "names the place");
-    refused("README.md", concat!("see /ro", "ot/.cargo"), "names the place");
-    refused("server/tests/clients/run", concat!("curl https://py", "pi.org/simple"), "names the place");
-    allowed(".ci/run", "cd \"$(dirname \"$0\")/..\"");
+fn machine_paths_and_registry_addresses_are_rejected() {
+    assert_rejected(".ci/run", concat!("cd /wo", "rk/main"), "hard-coded location");
+    assert_rejected("README.md", concat!("see /ro", "ot/.cargo"), "hard-coded location");
+    assert_rejected(
+        "server/tests/clients/run",
+        concat!("curl https://py", "pi.org/simple"),
+        "hard-coded location",
+    );
+    assert_accepted(".ci/run", "cd \"$(dirname \"$0\")/..\"");
 }
 
 #[test]
-fn a_semantics_page_that_names_no_test_or_one_that_is_gone_is_refused() {
-    let test = Source::new("server/tests/a.rs", "#[test]\nfn holds() {}\nfn helps() {}\n");
-    let page = |held_by: &str| {
-        let rows: String =
-            (1..=semantics::ITEMS).map(|n| format!("| {n} | something | {held_by} |\n")).collect();
-        let page = Source::new(semantics::PAGE, &format!("| item | what | held by |\n|---|---|---|\n{rows}"));
-        semantics::check(&[page, test.clone()])
-    };
-    assert_eq!(page("`server/tests/a.rs`: `holds`"), Vec::<String>::new());
-    assert_eq!(page("not yet: nobody needs it"), Vec::<String>::new());
-    for (held_by, because) in [
-        ("", "names no test"),
-        ("`server/tests/a.rs`", "names no test"),
-        ("`server/tests/a.rs`: `helps`", "no test helps"),
-        ("`server/tests/a.rs`: `hold`", "no test hold"),
-        ("`server/tests/b.rs`: `holds`", "no file"),
-        ("soon | later", "cells"),
-    ] {
-        let found = page(held_by);
-        assert!(found.iter().any(|f| f.contains(because)), "{held_by:?} gave {found:?}");
+fn each_guarantee_needs_a_test_file_or_a_reason() {
+    let page =
+        |tests: &str| format!("| Situation | Guarantee | Tests |\n|---|---|---|\n| a | b | {tests} |\n");
+    assert_accepted(guarantees::PAGE, &page("[a](../../server/tests/a.rs)"));
+    assert_accepted(guarantees::PAGE, &page("not yet: it needs a second machine"));
+    for tests in ["", "`server/tests/a.rs`", "[a](storage.md)", "[a](../../server/src/a.rs)"] {
+        assert_rejected(guarantees::PAGE, &page(tests), "links to no test file");
     }
-    let unnumbered = Source::new(semantics::PAGE, "| Failover | something | `server/tests/b.rs` |\n");
-    assert!(semantics::check(&[unnumbered]).iter().any(|f| f.contains("no file")));
-    let short = Source::new(semantics::PAGE, "| 1 | something | not yet: why |\n| 3 | x | not yet: why |\n");
-    let found = semantics::check(&[short]);
-    assert!(found.iter().any(|f| f.contains("2 is due")) && found.iter().any(|f| f.contains("ends before")));
 }
 
 #[test]
-fn a_broken_markdown_link_is_refused() {
+fn broken_markdown_links_are_rejected() {
     let page = |text: &str| {
         let readme = Source::new("README.md", "## Run `ringlog`, twice\n```sh\n# comment\n```\n");
         links::check(&[readme, Source::new("docs/a.md", text)], |path| path == "docs/chart.png")
     };
-    for (text, because) in [
+    for (text, expected) in [
         ("[a](README.md)", "no such file"),
         ("[a](a.md) and [`b`](b.md)", "no such file"),
         ("![a](other.png)", "no such file"),
@@ -271,8 +296,8 @@ fn a_broken_markdown_link_is_refused() {
         ("[a](../README.md#comment)", "no such heading"),
         ("[a](#title)", "no such heading"),
     ] {
-        let found = page(text);
-        assert!(found.iter().any(|f| f.contains(because)), "{text:?} gave {found:?}");
+        let violations = page(text);
+        assert!(violations.iter().any(|f| f.contains(expected)), "{text:?} gave {violations:?}");
     }
     for text in [
         "[a](../README.md#run-ringlog-twice)",

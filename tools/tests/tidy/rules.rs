@@ -1,15 +1,24 @@
-//! The rules that are about one file at a time: its size, its door, and what it may not say.
+//! The rules for single files and folders: size, module documentation and forbidden code.
 
 use crate::source::Source;
 
-/// Lines a file may have.
+/// The maximum number of lines in a Rust file.
 pub(crate) const LINES_MAX: usize = 600;
 
-/// Folders whose code decides and never acts.
-const PURE: &[&str] = &["engine/src/", "engine/wire/src/"];
+/// The folders whose code must be deterministic, so that the simulator can replay it.
+const DETERMINISTIC_FOLDERS: &[&str] = &[
+    "engine/wire/src/",
+    "engine/base/src/",
+    "engine/metadata/src/",
+    "engine/storage/src/",
+    "engine/coordinator/src/",
+    "engine/cluster/src/",
+    "engine/src/",
+];
 
-/// What reaches for a clock, a file, a socket, a thread, the runtime or chance. Addresses of `std::net` are words.
-const ACTS: &[&str] = &[
+/// Names that access a clock, a file, a socket, a thread, an async runtime or randomness. The address types of
+/// `std::net` are plain data, and are allowed.
+const NONDETERMINISTIC_NAMES: &[&str] = &[
     "Instant::now",
     "SystemTime",
     "std::time::Instant",
@@ -31,126 +40,120 @@ const ACTS: &[&str] = &[
     "now_v7",
 ];
 
-/// Sequential jobs over `engine::io::Disk`, which may be `async` because the simulator can still run them.
-const JOBS: &[&str] = &[
-    "engine/src/io/",
-    "engine/src/shard/",
+/// The deterministic folders that may use `async`, because they drive I/O through the traits of `base::io`.
+const ASYNC_FOLDERS: &[&str] = &[
+    "engine/base/src/io/",
+    "engine/metadata/src/",
+    "engine/storage/src/shard/",
+    "engine/cluster/src/quorum/",
     "engine/src/node/",
-    "engine/src/metadata/",
-    "engine/src/quorum/",
 ];
 
-/// The only homes of `unsafe`. A counting allocator, which only measures, may stand in `benches`.
-const UNSAFE_HOMES: &[&str] = &["engine/store/src/", "server/src/net/socket/", "benches/"];
+/// The exceptions within [`ASYNC_FOLDERS`], which perform no I/O.
+const SYNCHRONOUS_FOLDERS: &[&str] = &["engine/metadata/src/config/", "engine/metadata/src/security/"];
 
-/// What the broker reaches sockets with.
-const SOCKETS: &[&str] = &["TcpStream", "TcpListener", "socket2", "glommio::net", "rustix::net"];
+/// The only folders that may use `unsafe`. The benchmarks need it for a counting allocator.
+const UNSAFE_FOLDERS: &[&str] = &["engine/runtime/src/", "server/src/net/socket/", "benches/"];
 
-/// Where it may: in the one module with a contract, and for pages that must answer when a core does not.
-const SOCKET_HOMES: &[&str] = &["server/src/net/socket/", "server/src/admin/"];
+/// Names that access a socket.
+const SOCKET_NAMES: &[&str] = &["TcpStream", "TcpListener", "socket2", "glommio::net", "rustix::net"];
 
-/// What unfinished work leaves behind, in code.
-const UNFINISHED: &[&str] = &["#[ignore", "todo!", "unimplemented!", "dbg!"];
+/// The folders of `server` that may use sockets. The admin endpoints have their own, so that they respond even when
+/// a core is stalled.
+const SOCKET_FOLDERS: &[&str] = &["server/src/net/socket/", "server/src/admin/"];
 
-/// Everything a single file does wrong.
+/// Markers of unfinished work.
+const UNFINISHED_MARKERS: &[&str] = &["#[ignore", "todo!", "unimplemented!", "dbg!"];
+
+/// Reports the violations in one file.
 pub(crate) fn check_file(source: &Source) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut violations = Vec::new();
     if source.is_rust() {
-        size(source, &mut found);
-        purity(source, &mut found);
-        unsafety(source, &mut found);
-        sockets(source, &mut found);
-        unfinished(source, &mut found);
+        check_size(source, &mut violations);
+        check_determinism(source, &mut violations);
+        check_unsafe(source, &mut violations);
+        check_sockets(source, &mut violations);
+        check_unfinished_work(source, &mut violations);
     }
-    planted(source, &mut found);
-    places(source, &mut found);
-    found
+    check_locations(source, &mut violations);
+    violations
 }
 
-fn size(source: &Source, found: &mut Vec<String>) {
+fn is_under(source: &Source, folders: &[&str]) -> bool {
+    folders.iter().any(|folder| source.path.starts_with(folder))
+}
+
+fn check_size(source: &Source, violations: &mut Vec<String>) {
     let lines = source.text.lines().count();
     if lines > LINES_MAX {
-        found.push(format!("{}: {lines} lines, at most {LINES_MAX}", source.path));
+        violations.push(format!("{}: {lines} lines, but the limit is {LINES_MAX}", source.path));
     }
 }
 
-fn purity(source: &Source, found: &mut Vec<String>) {
-    if source.is_test() || !PURE.iter().any(|folder| source.path.starts_with(folder)) {
+fn check_determinism(source: &Source, violations: &mut Vec<String>) {
+    if source.is_test() || !is_under(source, DETERMINISTIC_FOLDERS) {
         return;
     }
-    for word in ACTS {
+    for word in NONDETERMINISTIC_NAMES {
         for line in source.lines_with(word) {
-            found.push(format!("{}:{line}: `{word}` in code that only decides", source.path));
+            violations
+                .push(format!("{}:{line}: `{word}` in deterministic code; use `base::io`", source.path));
         }
     }
-    // `use std::{fs, thread}` says the same in other words.
+    // Also catch grouped imports such as `use std::{fs, thread}`.
     for (line, name) in source.names_below("std") {
         if matches!(name.as_str(), "fs" | "thread" | "process" | "env") {
-            found.push(format!("{}:{line}: `std::{name}` in code that only decides", source.path));
+            violations
+                .push(format!("{}:{line}: `std::{name}` in deterministic code; use `base::io`", source.path));
         }
     }
-    if !JOBS.iter().any(|folder| source.path.starts_with(folder)) {
+    if !is_under(source, ASYNC_FOLDERS) || is_under(source, SYNCHRONOUS_FOLDERS) {
         for line in source.lines_with("async") {
-            found.push(format!("{}:{line}: `async` outside the jobs over `engine::io::Disk`", source.path));
+            violations.push(format!("{}:{line}: `async` in a module that may not perform I/O", source.path));
         }
     }
 }
 
-fn unsafety(source: &Source, found: &mut Vec<String>) {
-    if !UNSAFE_HOMES.iter().any(|folder| source.path.starts_with(folder)) {
+fn check_unsafe(source: &Source, violations: &mut Vec<String>) {
+    if !is_under(source, UNSAFE_FOLDERS) {
         for line in source.lines_with("unsafe") {
-            found.push(format!("{}:{line}: `unsafe` outside store and server::net::socket", source.path));
+            violations
+                .push(format!("{}:{line}: `unsafe` outside runtime and server::net::socket", source.path));
         }
     }
 }
 
-fn sockets(source: &Source, found: &mut Vec<String>) {
-    let is_home = SOCKET_HOMES.iter().any(|folder| source.path.starts_with(folder));
-    if !source.path.starts_with("server/src/") || is_home {
+fn check_sockets(source: &Source, violations: &mut Vec<String>) {
+    if !source.path.starts_with("server/src/") || is_under(source, SOCKET_FOLDERS) {
         return;
     }
-    for word in SOCKETS {
+    for word in SOCKET_NAMES {
         for line in source.lines_with(word) {
-            found.push(format!("{}:{line}: `{word}` outside server::net::socket", source.path));
+            violations.push(format!("{}:{line}: `{word}` outside server::net::socket", source.path));
         }
     }
 }
 
-fn unfinished(source: &Source, found: &mut Vec<String>) {
-    for word in UNFINISHED {
+fn check_unfinished_work(source: &Source, violations: &mut Vec<String>) {
+    for word in UNFINISHED_MARKERS {
         for line in source.lines_with(word) {
-            found.push(format!("{}:{line}: `{word}`", source.path));
+            violations.push(format!("{}:{line}: `{word}` marks unfinished work", source.path));
         }
     }
     let name = source.path.rsplit('/').next().unwrap_or_default();
     if matches!(name, "utils.rs" | "util.rs" | "helpers.rs" | "misc.rs") {
-        found.push(format!("{}: a file is one noun", source.path));
+        violations.push(format!("{}: name the file after its subject", source.path));
     }
 }
 
-/// Bugs on purpose are for the simulator alone: no other crate may ask for them.
-fn planted(source: &Source, found: &mut Vec<String>) {
-    if !source.path.ends_with("Cargo.toml") || source.path == "engine/Cargo.toml" {
-        return;
-    }
-    for (number, line) in source.text.lines().enumerate() {
-        let allowed = source.path == "engine/sim/Cargo.toml"
-            && (line.starts_with(['#', 'n'])
-                || matches!(line, "planted = [\"engine/planted\"]" | "default = [\"buggify\", \"planted\"]"));
-        if line.contains("planted") && !allowed {
-            found.push(format!("{}:{}: bugs on purpose outside the simulator", source.path, number + 1));
-        }
-    }
-}
-
-/// No place of one machine, and no registry's address: a clone works anywhere.
-fn places(source: &Source, found: &mut Vec<String>) {
+/// Forbids the paths of one machine and the addresses of package registries, so that a clone works anywhere.
+fn check_locations(source: &Source, violations: &mut Vec<String>) {
     // Cargo writes its registry into the lock file itself.
     if source.path == "Cargo.lock" || source.path.ends_with("/Cargo.lock") || source.path.ends_with("uv.lock")
     {
         return;
     }
-    // Spelt apart so that this list does not find itself.
+    // The strings are split so that this file passes the check.
     let banned = [
         concat!("/wo", "rk/"),
         concat!("/ro", "ot/"),
@@ -168,34 +171,34 @@ fn places(source: &Source, found: &mut Vec<String>) {
         concat!("deb", ".debian.org"),
     ];
     for (number, line) in source.text.lines().enumerate() {
-        for place in banned.iter().filter(|place| line.contains(**place)) {
-            found.push(format!("{}:{}: names the place `{place}`", source.path, number + 1));
+        for location in banned.iter().filter(|location| line.contains(**location)) {
+            violations.push(format!("{}:{}: hard-coded location `{location}`", source.path, number + 1));
         }
     }
 }
 
-/// Every folder of source opens with a file that says what it is.
-pub(crate) fn check_doors(sources: &[Source]) -> Vec<String> {
+/// Reports each source folder whose root module is missing or does not start with documentation.
+pub(crate) fn check_module_docs(sources: &[Source]) -> Vec<String> {
     let mut folders: Vec<&str> = sources
         .iter()
         .filter(|s| s.is_rust() && s.path.contains("src/"))
         .filter_map(|s| s.path.rsplit_once('/').map(|(folder, _)| folder))
-        // Each file in `src/bin` is a program with a door of its own.
+        // Each file in `src/bin` is the root of its own crate.
         .filter(|folder| !folder.ends_with("/bin"))
         .collect();
     folders.dedup();
-    let mut found = Vec::new();
+    let mut violations = Vec::new();
     for folder in folders {
-        let doors: Vec<&Source> = ["mod.rs", "lib.rs", "main.rs"]
+        let roots: Vec<&Source> = ["mod.rs", "lib.rs", "main.rs"]
             .iter()
-            .filter_map(|door| sources.iter().find(|s| s.path == format!("{folder}/{door}")))
+            .filter_map(|root| sources.iter().find(|s| s.path == format!("{folder}/{root}")))
             .collect();
-        if doors.is_empty() {
-            found.push(format!("{folder}: no mod.rs says what this folder is"));
+        if roots.is_empty() {
+            violations.push(format!("{folder}: no mod.rs describes this folder"));
         }
-        for door in doors.iter().filter(|door| !door.text.starts_with("//!")) {
-            found.push(format!("{}: does not open with `//!`", door.path));
+        for root in roots.iter().filter(|root| !root.text.starts_with("//!")) {
+            violations.push(format!("{}: does not start with `//!`", root.path));
         }
     }
-    found
+    violations
 }

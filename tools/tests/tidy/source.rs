@@ -1,5 +1,5 @@
-//! Reading Rust source as far as the rules need it: code without comments, strings and test
-//! modules, and the names that stand after a path's first segment.
+//! Reads the repository's files, and parses Rust just enough to find names in paths while ignoring comments,
+//! literals and test modules.
 
 use std::path::{Path, PathBuf};
 
@@ -8,14 +8,13 @@ use std::path::{Path, PathBuf};
 pub(crate) struct Source {
     /// Path from the repository's root, with forward slashes.
     pub(crate) path: String,
-    /// The bytes as written.
+    /// The file's contents.
     pub(crate) text: String,
-    /// `text` of a Rust file with comments, literals and `#[cfg(test)]` modules blanked; lines stay where they are.
+    /// For a Rust file, `text` with comments, literals and `#[cfg(test)]` modules blanked. Line numbers are unchanged.
     pub(crate) code: String,
 }
 
 impl Source {
-    /// A file as the rules see it.
     pub(crate) fn new(path: &str, text: &str) -> Source {
         let code = if path.ends_with(".rs") { without_test_modules(&blank(text)) } else { String::new() };
         Source { path: path.to_owned(), text: text.to_owned(), code }
@@ -25,12 +24,12 @@ impl Source {
         self.path.ends_with(".rs")
     }
 
-    /// Whether this file is compiled for tests alone.
+    /// Whether this file is compiled only for tests.
     pub(crate) fn is_test(&self) -> bool {
         self.path.ends_with("/tests.rs") || self.path.split('/').any(|part| part == "tests")
     }
 
-    /// The top-level module of `crate_src` this file belongs to: `engine/src/log/index.rs` is of `log`, `lib.rs` of none.
+    /// The top-level module of `crate_src` that contains this file: `log` for `log/index.rs`, and none for `lib.rs`.
     pub(crate) fn module_in(&self, crate_src: &str) -> Option<&str> {
         let rest = self.path.strip_prefix(crate_src)?.strip_prefix('/')?;
         let first = rest.split('/').next()?;
@@ -43,7 +42,7 @@ impl Source {
         word_positions(&self.code, needle).map(|at| line_of(&self.code, at)).collect()
     }
 
-    /// Every (line, name) that stands directly below `root` in a path: `root::name` and `root::{a, b::c}`.
+    /// The names that directly follow `root` in paths, with their line numbers: `a` and `b` in `root::{a, b::c}`.
     pub(crate) fn names_below(&self, root: &str) -> Vec<(usize, String)> {
         let mut found = Vec::new();
         for at in word_positions(&self.code, root) {
@@ -61,14 +60,14 @@ impl Source {
         found
     }
 
-    /// As [`Source::names_below`] for the crate's root, however it is written: `crate::x`, or enough `super::`.
+    /// Like [`Source::names_below`] for the crate root, whether it is written as `crate` or as a chain of `super`.
     pub(crate) fn names_in_crate(&self, crate_src: &str) -> Vec<(usize, String)> {
         let mut names = self.names_below("crate");
         let Some(rest) = self.path.strip_prefix(crate_src) else { return names };
         let folders = rest.trim_start_matches('/').matches('/').count();
         let depth = if rest.ends_with("/mod.rs") { folders } else { folders + 1 };
-        let climb = vec!["super"; depth].join("::");
-        for (line, name) in self.names_below(&climb) {
+        let super_chain = vec!["super"; depth].join("::");
+        for (line, name) in self.names_below(&super_chain) {
             if name != "super" {
                 names.push((line, name));
             }
@@ -77,7 +76,7 @@ impl Source {
     }
 }
 
-/// All files of the repository below `root` that the rules look at, in path order.
+/// Reads the text files below `root` in path order, except for build output and benchmark results.
 pub(crate) fn read_all(root: &Path) -> Vec<Source> {
     const SKIP: &[&str] = &["target", ".git", "node_modules", "__pycache__"];
     let mut files = Vec::new();
@@ -86,15 +85,15 @@ pub(crate) fn read_all(root: &Path) -> Vec<Source> {
         for entry in std::fs::read_dir(&folder).expect("a folder of the repository is readable") {
             let path = entry.expect("a folder entry is readable").path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let inside =
+            let relative =
                 path.strip_prefix(root).expect("walked from the root").to_string_lossy().into_owned();
-            if SKIP.contains(&name.as_str()) || inside == "perf/data" || inside == "perf/runs" {
+            if SKIP.contains(&name.as_str()) || relative == "perf/data" || relative == "perf/runs" {
                 continue;
             }
             if path.is_dir() {
                 folders.push(path);
             } else if let Ok(text) = std::fs::read_to_string(&path) {
-                files.push(Source::new(&inside, &text));
+                files.push(Source::new(&relative, &text));
             }
         }
     }
@@ -114,7 +113,7 @@ fn word_positions<'a>(code: &'a str, needle: &'a str) -> impl Iterator<Item = us
         let end = at + needle.len();
         let before_ok = !open || at == 0 || !is_word(bytes[at - 1]);
         let after_ok = !close || end == bytes.len() || !is_word(bytes[end]);
-        // `super` as the tail of a longer climb is another path.
+        // The end of a longer chain of `super` refers to a different module.
         let longer = needle.starts_with("super") && code[..at].ends_with("super::");
         before_ok && after_ok && !longer
     })
@@ -150,11 +149,11 @@ fn heads_of_group(group: &str) -> Vec<String> {
     heads
 }
 
-/// `text` with comments and the insides of literals turned into spaces.
+/// Replaces the comments and literals in `text` with spaces.
 fn blank(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut out = bytes.to_vec();
-    let mut wipe = |from: usize, to: usize| {
+    let mut blank_range = |from: usize, to: usize| {
         for byte in &mut out[from..to] {
             if *byte != b'\n' {
                 *byte = b' ';
@@ -178,7 +177,7 @@ fn blank(text: &str) -> String {
             at += 1;
             continue;
         };
-        wipe(at, end);
+        blank_range(at, end);
         at = end;
     }
     String::from_utf8(out).expect("whole literals were blanked, so what is left is UTF-8")
@@ -232,7 +231,7 @@ fn quoted_end(bytes: &[u8], start: usize, quote: u8) -> usize {
     bytes.len()
 }
 
-/// Tells `'x'` and `'\n'` from the lifetime `'x`.
+/// Distinguishes `'x'` and `'\n'` from the lifetime `'x`.
 fn is_char_literal(rest: &[u8]) -> bool {
     if rest.get(1) == Some(&b'\\') {
         return true;
@@ -241,7 +240,7 @@ fn is_char_literal(rest: &[u8]) -> bool {
     (2..=5).any(|n| rest.get(n) == Some(&b'\'') && rest[1..n].iter().skip(1).all(|b| b & 0xC0 == 0x80))
 }
 
-/// Blanks `#[cfg(test)] mod name { … }` in code that has no comments and literals any more.
+/// Blanks `#[cfg(test)] mod name { … }` in code whose comments and literals are already blanked.
 fn without_test_modules(code: &str) -> String {
     let mut out = code.as_bytes().to_vec();
     for (at, _) in code.match_indices("#[cfg(test)]") {

@@ -1,54 +1,72 @@
-//! No file of `engine/src` imports another that imports it, by whatever way round.
+//! Finds import cycles between the files of each crate of the broker.
 //!
-//! A path is followed as the compiler does: through `self`, `super` and `crate`, and through what a folder's door hands on.
+//! Paths are resolved as the compiler resolves them: through `self`, `super`, `crate` and re-exports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::source::Source;
 
-const ROOT: &str = "engine/src/";
+/// The source folders that must have no import cycles.
+const ACYCLIC_CRATES: &[&str] = &[
+    "engine/base/src/",
+    "engine/metadata/src/",
+    "engine/storage/src/",
+    "engine/coordinator/src/",
+    "engine/cluster/src/",
+    "engine/src/",
+];
 
-/// A module, by the names that lead to it from the crate's root.
+/// The longest chain of re-exports that is followed.
+const REEXPORTS_MAX: usize = 8;
+
+/// A module's path from the crate root.
 type Module = Vec<String>;
 
-/// What the files of the crate are, and what their doors hand on.
-struct House {
+/// The files and re-exports of one crate.
+struct ModuleTree {
     files: BTreeMap<Module, String>,
-    /// (door, name) → the path that `pub use` gives it, as written in the door.
-    handed_on: BTreeMap<(Module, String), Vec<String>>,
+    /// Maps a module and a name that it re-exports to the path in its `pub use`.
+    reexports: BTreeMap<(Module, String), Vec<String>>,
 }
 
-/// Every set of files that import each other in a circle, one sentence each.
+/// Reports each set of files that import each other, directly or indirectly.
 pub(crate) fn check(sources: &[Source]) -> Vec<String> {
-    let rust: Vec<&Source> =
-        sources.iter().filter(|s| s.is_rust() && !s.is_test() && s.path.starts_with(ROOT)).collect();
-    let mut house = House { files: BTreeMap::new(), handed_on: BTreeMap::new() };
-    for source in &rust {
-        let module = module_of(&source.path);
+    ACYCLIC_CRATES.iter().flat_map(|crate_src| check_crate(sources, crate_src)).collect()
+}
+
+fn check_crate(sources: &[Source], crate_src: &str) -> Vec<String> {
+    let files: Vec<(&Source, Module)> = sources
+        .iter()
+        .filter(|source| source.is_rust() && !source.is_test())
+        .filter_map(|source| Some((source, module_of(source.path.strip_prefix(crate_src)?))))
+        .collect();
+    let mut tree = ModuleTree { files: BTreeMap::new(), reexports: BTreeMap::new() };
+    for (source, module) in &files {
         for path in uses(&source.code).into_iter().filter(|u| u.public).flat_map(|u| u.paths) {
             if let Some(name) = path.last() {
-                house.handed_on.insert((module.clone(), name.clone()), path);
+                tree.reexports.insert((module.clone(), name.clone()), path);
             }
         }
-        house.files.insert(module, source.path.clone());
+        tree.files.insert(module.clone(), source.path.clone());
     }
-    let imports: BTreeMap<&str, BTreeSet<String>> =
-        rust.iter().map(|source| (source.path.as_str(), house.imports_of(source))).collect();
-    circles(&imports)
+    let imports: BTreeMap<&str, BTreeSet<String>> = files
+        .iter()
+        .map(|(source, module)| (source.path.as_str(), tree.imports_of(source, module)))
+        .collect();
+    cycles(&imports)
 }
 
-impl House {
-    fn imports_of(&self, source: &Source) -> BTreeSet<String> {
-        let module = module_of(&source.path);
+impl ModuleTree {
+    fn imports_of(&self, source: &Source, module: &Module) -> BTreeSet<String> {
         let used = uses(&source.code);
         let imported = used.iter().filter(|u| !u.public).flat_map(|u| u.paths.iter().cloned());
         let inline = inline_paths(&source.code);
-        let files = imported.chain(inline).filter_map(|path| self.file_of(&module, &path, 0));
+        let files = imported.chain(inline).filter_map(|path| self.file_of(module, &path, 0));
         files.filter(|file| *file != source.path).collect()
     }
 
-    /// The file that a path ends in, seen from `module`; `None` if it leads out of the crate.
-    fn file_of(&self, module: &Module, path: &[String], handed: usize) -> Option<String> {
+    /// The file that `path` refers to when it is written in `module`, or `None` if it is in another crate.
+    fn file_of(&self, module: &Module, path: &[String], reexports_followed: usize) -> Option<String> {
         let mut at = module.clone();
         let mut rest = path;
         match path.first()?.as_str() {
@@ -70,9 +88,10 @@ impl House {
             at.push(name.clone());
             if !self.files.contains_key(&at) {
                 at.pop();
-                // No door hands a name on through more than a few others.
-                return match self.handed_on.get(&(at.clone(), name.clone())) {
-                    Some(path) if handed < 8 => self.file_of(&at, path, handed + 1),
+                return match self.reexports.get(&(at.clone(), name.clone())) {
+                    Some(path) if reexports_followed < REEXPORTS_MAX => {
+                        self.file_of(&at, path, reexports_followed + 1)
+                    }
                     _ => self.files.get(&at).cloned(),
                 };
             }
@@ -82,16 +101,15 @@ impl House {
     }
 }
 
-fn module_of(path: &str) -> Module {
-    let inside = path.trim_start_matches(ROOT).trim_end_matches(".rs");
-    let mut names: Module = inside.split('/').map(str::to_owned).collect();
+fn module_of(path_in_crate: &str) -> Module {
+    let mut names: Module = path_in_crate.trim_end_matches(".rs").split('/').map(str::to_owned).collect();
     if matches!(names.last().map(String::as_str), Some("mod" | "lib")) {
         names.pop();
     }
     names
 }
 
-/// One `use`, or `pub use`, with the paths that it names.
+/// A `use` or `pub use` declaration.
 struct Use {
     public: bool,
     paths: Vec<Vec<String>>,
@@ -119,7 +137,7 @@ fn uses(code: &str) -> Vec<Use> {
     found
 }
 
-/// `a::{b, c::{d, e}}` as `a::b`, `a::c::d` and `a::c::e`.
+/// Expands `a::{b, c::{d, e}}` to `a::b`, `a::c::d` and `a::c::e`.
 fn paths_of(tree: &str) -> Vec<Vec<String>> {
     let (head, group) = match tree.split_once('{') {
         Some((head, group)) => (head, group.trim_end().trim_end_matches('}')),
@@ -144,14 +162,14 @@ fn paths_of(tree: &str) -> Vec<Vec<String>> {
     }
     parts.push(&group[start..]);
     let below = parts.into_iter().filter(|part| !part.trim().is_empty()).flat_map(|part| {
-        // A group's closing brace was cut off with the outer one.
-        let closed = part.matches('{').count() - part.matches('}').count().min(part.matches('{').count());
-        paths_of(&format!("{}{}", part.trim(), "}".repeat(closed)))
+        // Restore the closing braces that were trimmed together with the outer one.
+        let unclosed = part.matches('{').count() - part.matches('}').count().min(part.matches('{').count());
+        paths_of(&format!("{}{}", part.trim(), "}".repeat(unclosed)))
     });
     below.map(|path| names.iter().cloned().chain(path).collect()).collect()
 }
 
-/// Paths in the code itself: `crate::a::b`, `super::c`.
+/// The paths that start with `crate` or `super` anywhere in the code.
 fn inline_paths(code: &str) -> Vec<Vec<String>> {
     let is_part = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
     let words = code.split(|c: char| !is_part(c));
@@ -159,8 +177,8 @@ fn inline_paths(code: &str) -> Vec<Vec<String>> {
     paths.map(|path| path.split("::").filter(|name| !name.is_empty()).map(str::to_owned).collect()).collect()
 }
 
-/// Files from which a way leads back to themselves, in groups.
-fn circles(imports: &BTreeMap<&str, BTreeSet<String>>) -> Vec<String> {
+/// Reports each strongly connected component of the import graph that contains a cycle.
+fn cycles(imports: &BTreeMap<&str, BTreeSet<String>>) -> Vec<String> {
     let reached: BTreeMap<&str, BTreeSet<&str>> = imports
         .keys()
         .map(|&file| {
@@ -175,17 +193,17 @@ fn circles(imports: &BTreeMap<&str, BTreeSet<String>>) -> Vec<String> {
             (file, seen)
         })
         .collect();
-    let in_circle =
+    let in_same_cycle =
         |a: &str, b: &str| reached[a].contains(b) && reached.get(b).is_some_and(|r| r.contains(a));
     let mut found = Vec::new();
-    let mut told = BTreeSet::new();
-    for &file in imports.keys().filter(|file| in_circle(file, file)) {
-        if told.contains(file) {
+    let mut reported = BTreeSet::new();
+    for &file in imports.keys().filter(|file| in_same_cycle(file, file)) {
+        if reported.contains(file) {
             continue;
         }
-        let group: Vec<&str> = imports.keys().copied().filter(|&other| in_circle(file, other)).collect();
-        told.extend(group.iter().copied());
-        found.push(format!("an import circle: {}", group.join(", ")));
+        let group: Vec<&str> = imports.keys().copied().filter(|&other| in_same_cycle(file, other)).collect();
+        reported.extend(group.iter().copied());
+        found.push(format!("import cycle: {}", group.join(", ")));
     }
     found
 }

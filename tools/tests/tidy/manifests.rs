@@ -1,0 +1,100 @@
+//! The dependencies and features that Cargo would accept, but that the architecture forbids.
+
+use crate::source::Source;
+
+/// Crate folders and the crates that they must not depend on, even in tests.
+const FORBIDDEN_DEPENDENCIES: &[(&[&str], &[&str])] = &[
+    // Storage builds and is tested without the broker. Its tests use `sim-machine`.
+    (&["engine/storage", "engine/sim/machine"], &["engine", "coordinator", "cluster", "sim", "server"]),
+    // The load generator knows brokers only by their protocol, and builds without Ringlog's.
+    (&["perf/client", "perf/load", "perf"], &["storage", "engine", "sim-machine", "sim", "server"]),
+    // The simulator could not replace I/O that bypasses the traits of `base::io`.
+    (
+        &[
+            "engine/wire",
+            "engine/base",
+            "engine/metadata",
+            "engine/storage",
+            "engine/coordinator",
+            "engine/cluster",
+            "engine",
+        ],
+        &["runtime"],
+    ),
+];
+
+/// The only crate folders that may depend on glommio.
+const GLOMMIO_USERS: &[&str] = &["engine/runtime", "server"];
+
+/// The lines of the simulator's manifest that may mention planted bugs, apart from comments.
+const SIMULATOR_PLANTED_LINES: &[&str] =
+    &["planted = [\"base/planted\"]", "default = [\"buggify\", \"planted\"]", "name = \"planted\""];
+
+/// Reports each forbidden dependency and feature.
+pub(crate) fn check(sources: &[Source]) -> Vec<String> {
+    let mut violations = Vec::new();
+    for manifest in sources.iter().filter(|source| source.path.ends_with("Cargo.toml")) {
+        check_planted_bugs(manifest, &mut violations);
+        // Skip the root manifest, and test programs that are outside the workspace.
+        if !manifest.text.contains("[workspace]") {
+            check_dependencies(manifest, &mut violations);
+        }
+    }
+    violations
+}
+
+fn check_dependencies(manifest: &Source, violations: &mut Vec<String>) {
+    let path = &manifest.path;
+    let folder = path.trim_end_matches("/Cargo.toml");
+    for (section, dependency) in dependencies(&manifest.text) {
+        let is_forbidden = FORBIDDEN_DEPENDENCIES
+            .iter()
+            .any(|(folders, forbidden)| folders.contains(&folder) && forbidden.contains(&dependency));
+        if is_forbidden {
+            violations.push(format!("{path}: this crate may not depend on `{dependency}`"));
+        }
+        if dependency == "glommio" && !GLOMMIO_USERS.contains(&folder) {
+            violations.push(format!("{path}: only runtime and server may depend on glommio"));
+        }
+        if dependency == "kafka-protocol" && section != "dev-dependencies" {
+            violations.push(format!("{path}: kafka-protocol is a test oracle; make it a dev-dependency"));
+        }
+    }
+}
+
+/// `base` defines the `planted` feature, and only the simulator may enable it.
+fn check_planted_bugs(manifest: &Source, violations: &mut Vec<String>) {
+    if manifest.path == "engine/base/Cargo.toml" {
+        return;
+    }
+    for (number, line) in (1..).zip(manifest.text.lines()) {
+        let is_allowed = line.starts_with('#')
+            || (manifest.path == "engine/sim/Cargo.toml" && SIMULATOR_PLANTED_LINES.contains(&line));
+        if line.contains("planted") && !is_allowed {
+            violations
+                .push(format!("{}:{number}: only the simulator may enable planted bugs", manifest.path));
+        }
+    }
+}
+
+/// The section and the crate name of each dependency in a manifest.
+fn dependencies(manifest: &str) -> Vec<(&str, &str)> {
+    let mut section = "";
+    let mut dependencies = Vec::new();
+    for line in manifest.lines().map(str::trim) {
+        if let Some(header) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+            let mut parts = header.rsplit('.');
+            section = parts.next().unwrap_or_default();
+            // The header `[dependencies.name]` declares a dependency itself.
+            if let Some(parent) = parts.next().filter(|parent| parent.ends_with("dependencies")) {
+                dependencies.push((parent, section));
+            }
+            continue;
+        }
+        let name = line.split(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next().unwrap_or_default();
+        if section.ends_with("dependencies") && !name.is_empty() {
+            dependencies.push((section, name));
+        }
+    }
+    dependencies
+}
