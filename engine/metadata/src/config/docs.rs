@@ -11,7 +11,7 @@ const INTRO: &str = "\
 # Settings
 
 Ringlog uses Kafka's setting names, types and meanings. Defaults also match Kafka's unless the description says
-otherwise. This page is generated from the definitions in `engine/src/config`.
+otherwise. This page is generated from the definitions in `engine/metadata/src/config`.
 
 - [Broker settings](#broker-settings)
 - [Ringlog-specific broker settings](#ringlog-specific-broker-settings)

@@ -1,6 +1,6 @@
 //! The work per request must grow no faster than the number of shards that the request touches.
 //!
-//! Run with `--nocapture` to print the figures of `docs/internals/architecture.md`.
+//! Run with `--nocapture` to print the figures of `docs/performance.md`.
 
 use std::array::from_fn;
 use std::time::Duration;

@@ -44,7 +44,7 @@ impl DiskFaultEvent {
                 draw: random.bits(),
             },
             // What the engine cannot tell is left out: another partition's batch with the same offsets, and in a compacted log a
-            // higher offset (`docs/internals/storage.md`).
+            // higher offset (`docs/internals/recovery.md`).
             7 if random.coin() => {
                 let partition = draw_uncompacted(random);
                 let harm =
